@@ -16,6 +16,7 @@ from cluster_core.errors import InvalidRequest
 __all__ = [
     "CYPHER_LIMITS",
     "INDEXES_CEILING",
+    "MEMORY_BYTES_MIN",
     "BackupConfig",
     "ClusterConfig",
     "ImportConfig",
@@ -33,6 +34,9 @@ T = TypeVar("T")
 
 INDEXES_CEILING: Final = 20_000
 """The highest ``indexes_max``. A new leader loads its partition's definitions in one turn."""
+
+MEMORY_BYTES_MIN: Final = 32 << 20
+"""The lowest ``memory_bytes_max``."""
 
 _DAY_MS: Final = 86_400_000
 
@@ -332,13 +336,11 @@ class LimitConfig:
 
     Separate from the limit on the result, because one node can appear in a million rows."""
     cypher_parameter_bytes_max: int = _setting(512 << 20, Subject.MEMORY, ge=1 << 20)
-    """Memory for the parameters of all large Cypher requests at this server. The default is lowered
-    to a quarter of physical memory or of the cgroup's limit.
+    """Maximum memory for the parameters of all large Cypher requests at this server.
 
     Counts them as received and as decoded."""
     transaction_memory_bytes_max: int = _setting(2 << 30, Subject.MEMORY, ge=1 << 20)
-    """Memory of all Cypher write transactions at this server. The default is lowered to half of the
-    usable memory."""
+    """Maximum memory of all large Cypher write transactions at this server."""
     cypher_memory_bytes_max: int = _setting(256 << 20, Subject.MEMORY, ge=1 << 20)
     """Memory of one Cypher statement for sorting, grouping, searching and writing. All statements
     of a server together may use four times as much.
@@ -478,6 +480,9 @@ class ClusterConfig:
     role: Literal["voter", "witness"] = _setting("voter", Subject.PLACEMENT)
     """A witness holds a replica of every partition and serves reads. It never votes or leads, and
     no write waits for it."""
+    memory_bytes_max: int | None = None
+    """The total of the memory budget (``common/memory.py``). With None, only the limits of its
+    shares apply."""
     raft: RaftConfig = field(default_factory=RaftConfig)
     membership: MembershipConfig = field(default_factory=MembershipConfig)
     replication: ReplicationConfig = field(default_factory=ReplicationConfig)
@@ -497,6 +502,11 @@ class ClusterConfig:
                     "virtual_nodes",
                     f"must be 1 to {VIRTUAL_NODES_MAX}",
                     not 1 <= self.virtual_nodes <= VIRTUAL_NODES_MAX,
+                ),
+                (
+                    "memory_bytes_max",
+                    f"must be at least {MEMORY_BYTES_MIN}",
+                    self.memory_bytes_max is not None and self.memory_bytes_max < MEMORY_BYTES_MIN,
                 ),
             )
             if bad

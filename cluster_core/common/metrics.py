@@ -9,7 +9,14 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.status import BackupJobStatus, TaskStatus
 
-__all__ = ["BUCKETS_S", "ColumnCacheMetrics", "Durations", "SearchMetrics", "ServerMetrics"]
+__all__ = [
+    "BUCKETS_S",
+    "ColumnCacheMetrics",
+    "Durations",
+    "MemoryMetrics",
+    "SearchMetrics",
+    "ServerMetrics",
+]
 
 BUCKETS_S: Final = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
 """Bucket bounds, from an in-memory response or a fast fsync to the default write timeout."""
@@ -58,6 +65,16 @@ class SearchMetrics:
     """The changes that background maintenance has yet to process."""
 
 
+class MemoryMetrics(NamedTuple):
+    """The total of the memory budget, if it has one, and figures by share."""
+
+    total_bytes: int | None = None
+    used_bytes: Sequence[tuple[str, int]] = ()
+    refusals: Sequence[tuple[str, int]] = ()
+    evicted_bytes: Sequence[tuple[str, int]] = ()
+    """What each cache has given up for other shares."""
+
+
 class ServerMetrics(NamedTuple):
     """A snapshot of one server's metrics. Counters start with the process."""
 
@@ -85,3 +102,4 @@ class ServerMetrics(NamedTuple):
     tasks: Sequence[TaskStatus] = ()
     columns: ColumnCacheMetrics = ColumnCacheMetrics()
     search: SearchMetrics = SearchMetrics()
+    memory: MemoryMetrics = MemoryMetrics()

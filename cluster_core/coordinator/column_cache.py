@@ -11,7 +11,8 @@ filled by pulling (``coordinator/read/version_source.py``), under these rules:
    (restore, standby), a local replica has been replaced, or any replica has diverged.
 
 The cache is an optimization. Whenever it cannot serve a statement, in time or at all, the statement
-reads the store.
+reads the store. It uses only memory that the server's budget has free. When work needs that, the
+cache gives up what it has derived, then its tables, and then a running build.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_slices
@@ -63,7 +65,7 @@ RETRY_S: Final = 1.0
 FAILED_PAUSE: Final = 2
 """The pause grows by this many times the duration of the failed build."""
 CRAMPED_PAUSE: Final = 10
-"""After a tail has outgrown the budget, builds are this many times their duration apart."""
+"""After the cache has run out of memory, builds are this many times their duration apart."""
 TOO_LARGE_PAUSE: Final = 100
 """After a build that did not fit, the pause is this many times its duration."""
 SMALL_BUILD_S: Final = 0.1
@@ -80,6 +82,10 @@ _CHANGES_PER_TURN: Final = 200
 
 class _Overflow(Exception):
     """The versions do not fit the budget."""
+
+
+class _Starved(Exception):
+    """A build would fit the budget, but running work holds the memory."""
 
 
 class _Superseded(Exception):
@@ -104,12 +110,17 @@ class ColumnCache:
         epoch: Callable[[], int],
         metrics: ColumnCacheMetrics,
         bytes_max: int,
+        memory: MemoryBudget,
     ) -> None:
         self._source = source
         self._host = host
         self._epoch = epoch
         self._metrics = metrics
         self._bytes_max = bytes_max
+        self._memory = memory
+        self._reservation = memory.register("column_cache", self._shrink)
+        self._unfinished_bytes = 0
+        """The size of the running build."""
         self._current: _Current | None = None
         self._retired: weakref.WeakSet[Generation] = weakref.WeakSet()
         """Replaced generations. They count toward the budget while statements read them."""
@@ -149,6 +160,7 @@ class ColumnCache:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         self._current = None
+        self._reservation.release()
 
     async def at(self, point: ReadPoint, patience_s: float) -> Generation | None:
         """Return a generation that serves ``point``, or None if there is none in time."""
@@ -167,15 +179,37 @@ class ColumnCache:
         """Return the scatter-gather of a JSON query, whose long scans read this cache."""
         return CachedGather(host, point, limits, deadline, self)
 
+    @property
+    def _room_bytes(self) -> int:
+        """The size that the cache may have now."""
+        return min(self._bytes_max, self._reservation.room_bytes)
+
     def trim(self) -> None:
         """Evict what statements have derived beyond the budget, from old generations first."""
+        self._trim_to(min(self._bytes_max, self._reservation.room_bytes - self._unfinished_bytes))
+
+    def _trim_to(self, size_bytes: int) -> None:
         generations = self._still_read()
         generations += [] if self.latest is None else [self.latest]
         size = 0
         for done, generation in enumerate(generations, 1):
             newer = sum(it.size_bytes for it in generations[done:])
-            size += generation.shrink(self._bytes_max - size - newer)
+            size += generation.shrink(size_bytes - size - newer)
         self._metrics.size_bytes = size
+        self._reservation.record(size + self._unfinished_bytes)
+
+    def _shrink(self, size_bytes: int) -> None:
+        """Give memory back to the budget. Tables that statements read are freed when those end."""
+        self._trim_to(size_bytes - self._unfinished_bytes)
+        if self._reservation.size_bytes > size_bytes and self._current is not None:
+            resume = asyncio.get_running_loop().time() + RETRY_S + CRAMPED_PAUSE * self._build_s
+            self._paused_until = max(self._paused_until, resume)
+            self._replace(None)
+        if self._reservation.size_bytes > size_bytes and self._unfinished_bytes:
+            assert self._building is not None
+            self._building.cancel()
+            self._unfinished_bytes = 0
+            self._trim_to(size_bytes)
 
     def _still_read(self) -> list[Generation]:
         return sorted((it for it in self._retired if it.readers), key=lambda it: it.floor)
@@ -279,7 +313,7 @@ class ColumnCache:
         """Return the new versions of vertices and those of edges, and update ``states``."""
         generation, vertices, edges = current.generation, list[Version](), list[Version]()
         rows_left = generation.tail_capacity - generation.tail_rows
-        bytes_left = self._bytes_max - generation.table_bytes
+        bytes_left = self._room_bytes - generation.table_bytes
 
         async def read(server: NodeId, partitions: list[Partition]) -> None:
             nonlocal bytes_left
@@ -330,7 +364,7 @@ class ColumnCache:
         """
         now = asyncio.get_running_loop().time()
         is_allowed = self._bytes_max and not self._is_closed and now >= self._paused_until
-        has_room = sum(it.table_bytes for it in self._still_read()) <= self._bytes_max
+        has_room = sum(it.table_bytes for it in self._still_read()) <= self._room_bytes
         if self._building is None and is_allowed and has_room:
             self._build_began = self._build_ends = now
             self._building = spawn(self._build(point), name="column cache build")
@@ -347,14 +381,19 @@ class ColumnCache:
             log.debug("built the column cache in %.2f s", self._build_s)
         except _Overflow:
             if not metrics.is_too_large:
-                log.warning("the graph does not fit column_cache_bytes_max; Cypher reads the store")
+                log.warning("the graph does not fit the column cache; Cypher reads the store")
             metrics.is_too_large = True
             pause_s += TOO_LARGE_PAUSE * (loop.time() - self._build_began)
+        except _Starved:
+            log.info("the column cache was not built, because running work needs the memory")
+            pause_s += CRAMPED_PAUSE * (loop.time() - self._build_began)
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
             pause_s += FAILED_PAUSE * (loop.time() - self._build_began)
         finally:
             self._building, self._paused_until = None, loop.time() + pause_s
+            self._unfinished_bytes = 0
+            self.trim()
 
     async def _built(self, point: ReadPoint) -> _Current:
         builder, cursor = Builder(point.timestamp), ChangeCursor(self._host, self._epoch)
@@ -372,7 +411,9 @@ class ColumnCache:
                         began = await _rest(began)
                         share = (len(cursor.states) + 1) / len(point.applied)
                         self._build_ends = self._build_began + (began - self._build_began) / share
-        return _Current(await builder.finish(), cursor, replicas)
+        generation = await builder.finish()
+        self._unfinished_bytes = 0
+        return _Current(generation, cursor, replicas)
 
     async def _derive_wanted(self, generation: Generation) -> None:
         """Build the value indexes and decode the columns that short statements keep missing."""
@@ -393,13 +434,18 @@ class ColumnCache:
             self.trim()
 
     def _make_room(self, size_bytes: int) -> None:
-        """Shrink or drop the current generation for a new one. Raises _Overflow."""
+        """Shrink or drop the current generation for a new one. Raises _Overflow or _Starved."""
+        room = self._room_bytes
         if (generation := self.latest) is not None:
-            generation.shrink(self._bytes_max - size_bytes)
-            if generation.table_bytes + size_bytes > self._bytes_max:
+            generation.shrink(room - size_bytes)
+            if generation.table_bytes + size_bytes > room:
                 self._replace(None)
-        if size_bytes > self._bytes_max:
+        if size_bytes > min(self._bytes_max, self._memory.attainable_bytes):
             raise _Overflow
+        if size_bytes > room:
+            raise _Starved
+        self._unfinished_bytes = size_bytes
+        self.trim()
 
 
 def _columns_of(joined_keys: bytes) -> tuple[Array, Array]:

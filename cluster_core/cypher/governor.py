@@ -7,8 +7,8 @@ of an iteration is used up, no slice starts until the loop has had an idle perio
 resume in FIFO order.
 
 Each statement has a memory limit, but a hundred statements at that limit would exhaust the
-process. Beyond a small allowance, a statement therefore claims its memory from a shared budget,
-and holds the claim until it ends.
+process. Beyond a small allowance, a statement therefore claims its memory from the server's budget
+(``common/memory.py``), and holds the claim until it ends.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.errors import Overloaded
+from cluster_core.common.memory import Ceiling, MemoryBudget, Reservation
 
 __all__ = ["CLAIM_BYTES", "FairScheduler", "ResourceGovernor"]
 
@@ -27,10 +27,10 @@ TURN_WORK: Final = 20_000
 """The work budget of one event-loop iteration. A unit of work is about a microsecond."""
 REST_SHARE: Final = 0.5
 """Idle time as a share of the preceding work. A write needs a dozen iterations, not just one."""
-CLAIM_BYTES: Final = 1 << 20
+CLAIM_BYTES: Final = 256 << 10
 """Memory is claimed in steps of this size. The first step needs no claim."""
 LARGEST_AT_ONCE: Final = 4
-"""The shared memory budget, as a multiple of the limit for one statement."""
+"""The memory of all large statements, as a multiple of the limit for one statement."""
 
 
 class FairScheduler:
@@ -77,16 +77,12 @@ class FairScheduler:
 class ResourceGovernor:
     """The scheduler and the memory budget that all statements on a server share."""
 
+    memory: MemoryBudget = field(default_factory=MemoryBudget)
     scheduler: FairScheduler = field(default_factory=FairScheduler)
-    claimed_bytes: int = 0
 
-    def claim(self, size_bytes: int, limits: LimitConfig) -> None:
-        """Claim memory from the shared budget. Raises Overloaded if it does not fit."""
-        bound, name = LARGEST_AT_ONCE * limits.cypher_memory_bytes_max, "cypher_memory_bytes_max"
-        if self.claimed_bytes + size_bytes > bound:
-            detail = f"the statements on this server together use {LARGEST_AT_ONCE} times {name}"
-            raise Overloaded(detail, limit=bound, name=name)
-        self.claimed_bytes += size_bytes
-
-    def release(self, size_bytes: int) -> None:
-        self.claimed_bytes -= size_bytes
+    def reserve(self, limits: LimitConfig) -> Reservation:
+        """Return an empty reservation for one statement."""
+        together = LARGEST_AT_ONCE * limits.cypher_memory_bytes_max
+        return self.memory.reserve(
+            "statements", ceiling=Ceiling("cypher_memory_bytes_max", together)
+        )

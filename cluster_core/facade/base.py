@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import (
     Timestamp,
@@ -34,6 +35,11 @@ class FacadeBase:
     def address(self) -> str:
         """The address at which others reach this server; empty until it starts."""
         return self.lifecycle.address
+
+    @property
+    def memory(self) -> MemoryBudget:
+        """The memory budget of this server, on which its gateway draws too."""
+        return self.lifecycle.memory
 
     @property
     def node(self) -> Server:

@@ -87,6 +87,7 @@ class StatusApi(FacadeBase):
             tasks=node.supervisor.statuses(),
             columns=node.column_metrics,
             search=node.search_metrics,
+            memory=self.memory.metrics(),
         )
 
     def report_certificate(self) -> None:

@@ -83,6 +83,8 @@ async def execute(
     except TimeoutError:
         detail = "the query exceeded timeout_ms"
         raise OutcomeUnknown(detail, bound="timeout_ms") from None
+    finally:
+        gather.release()
     return QueryResult(
         rows=answer.rows,
         timestamp=point.timestamp,

@@ -116,6 +116,7 @@ def _check_bounds(visited: int, gather: ScatterGather) -> None:
     if gather.bound is not None:
         detail = f"no path among the first {scanned_max} entries"
         raise TooLarge.beyond("query_scanned_max", scanned_max, detail)
+    gather.hold(visited=visited)
 
 
 # Fewest edges
@@ -353,6 +354,7 @@ def _check_held(held: int, gather: ScatterGather) -> None:
     if held > held_max:
         detail = f"no path among the first {held_max} edges and partial paths"
         raise TooLarge.beyond("query_held_max", held_max, detail)
+    gather.hold(paths=held)
 
 
 class _Arcs:

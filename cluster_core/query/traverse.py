@@ -181,6 +181,7 @@ class _Walk(ABC):
             self.gather.bound = "visited"
             new = dict(islice(new.items(), room))
         self.reached.update(new)
+        self.gather.hold(visited=len(self.seen) + len(self.reached))
         self._fresh += new
         if self.query.via and self.query.return_ == "nodes":
             self._note_links(entries)

@@ -30,6 +30,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import Durations
 from cluster_core.common.ports import RAFT, Batch, Engine, Random
 from cluster_core.common.supervision import is_crash, spawn
@@ -139,6 +140,7 @@ class ReplicationHost:
         send: Callable[[NodeId, list[Message]], None],
         on_leader: Callable[[Replica], None],
         on_storage_failed: Callable[[KotobaError], None],
+        memory: MemoryBudget | None = None,
     ) -> None:
         self.node_id = node_id
         self.replicas: dict[GroupId, Replica] = {}
@@ -147,7 +149,7 @@ class ReplicationHost:
         """Replicas that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
         self.holds = AckBarrier(clock)
-        self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max)
+        self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max, memory)
         self.storage_error: KotobaError | None = None
         self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), ())
         """Returns the following and the unreachable members of a led group (:meth:`Raft.tick`)."""

@@ -64,6 +64,7 @@ async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBui
                 for entity, row in zip(entities, chunk, strict=True)
             ]
         found += placed
+        gather.hold(record_bytes=sum(each.size for each in found))
         if result.bound == "scanned":
             horizons.append(result.stopped)
         elif result.more or result.bound is not None:

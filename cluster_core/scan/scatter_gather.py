@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.memory import SMALL_BYTES, MemoryBudget, Reservation
 from cluster_core.common.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of, partitions_of
 from cluster_core.errors import InternalError
@@ -68,6 +69,11 @@ PIECE_GROWTH: Final = 4
 """Factor by which the batch size grows when a batch was not enough."""
 TASK_STEPS: Final = 20
 """Fixed cost of a task, measured in entries."""
+_RECORD_COPIES: Final = 3
+"""A record is in memory as stored, as decoded and as rendered."""
+_VISITED_BYTES: Final = 200
+_PATH_BYTES: Final = 300
+"""The memory of a visited vertex, and of an edge or partial path of a weighted search."""
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -124,6 +130,9 @@ class ScatterGather:
         """The first budget that truncated a read: scanned, or visited if the caller sets it."""
         self.index: str | None = None
         """The index that was used, set by the caller."""
+        self.memory: MemoryBudget | None = None
+        """The budget of a JSON query, set by the caller. A statement has its own account."""
+        self._reservation: Reservation | None = None
         self._deadline = deadline
         self._time_slice = TimeSlice(PAUSE_AFTER)
         self._serving: dict[int, NodeId] = {}
@@ -144,6 +153,18 @@ class ScatterGather:
     async def spend(self, steps: int) -> None:
         """Account for work, and yield after a time slice. A small query never yields here."""
         await self._time_slice.spend(steps)
+
+    def hold(self, *, record_bytes: int = 0, visited: int = 0, paths: int = 0) -> None:
+        """Reserve memory for the largest state so far. Raises Overloaded or TooLarge."""
+        size = _RECORD_COPIES * record_bytes + _VISITED_BYTES * visited + _PATH_BYTES * paths
+        if size > SMALL_BYTES and self.memory is not None:
+            held = self._reservation = self._reservation or self.memory.reserve("queries")
+            if size > held.size_bytes:
+                held.resize(size + SMALL_BYTES)
+
+    def release(self) -> None:
+        if self._reservation is not None:
+            self._reservation.release()
 
     def home(self, name: Name) -> int:
         """Return the partition of the vertex ``name``."""
@@ -246,16 +267,18 @@ class ScatterGather:
         ``bytes_left``, by default the query's whole byte budget, runs out.
         """
         places = self._places(names, partitions)
-        left = bytes_left or self.limits.query_bytes_max
+        left = limit = bytes_left or self.limits.query_bytes_max
         records: list[Stored | None] = []
         for at in range(0, len(names), CHUNK):
             some = list(names[at : at + CHUNK]), list(places[at : at + CHUNK])
             column, cut = await self._load_chunk(*some, LoadTask([], [], kind, exact=exact), left)
             for record in column:
                 if left <= 0:
-                    return records
+                    cut = True
+                    break
                 records.append(record)
                 left -= 0 if record is None else len(record.record)
+            self.hold(record_bytes=limit - left)
             if cut:
                 return records
         return records

@@ -24,6 +24,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format
 from cluster_core.common.deployment import Setting
 from cluster_core.common.hlc import HybridClock, first_of_ms
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import (
     Clock,
     Engine,
@@ -119,6 +120,7 @@ class Lifecycle:
     ) -> None:
         self.node_id = node_id
         self.config = config
+        self.memory: Final = MemoryBudget(config.memory_bytes_max)
         self.address = ""
         self.protocols = SPOKEN
         self.raise_format: Callable[[int], None] = self._raise_format
@@ -135,7 +137,7 @@ class Lifecycle:
         """Shared with a transport that has tasks of its own, to report their failures too."""
         self._wall: Clock = clock or SystemClock()
         if volume is None and open_engine is None and data_dir is not None:
-            volume = _folder_volume(data_dir, config)
+            volume = _folder_volume(data_dir, config, self.memory)
         self._volume = volume
         self._open_engine = open_engine or (_in_memory() if volume is None else volume.open)
         self._repair = StoreRepair(node_id, volume, self._transport, self._peers)
@@ -145,8 +147,7 @@ class Lifecycle:
         self._targets = Targets(config.backup.targets, open_target or open_store)
         self._other_cluster: OtherCluster = other_cluster or NoOtherCluster()
         self._http_get = http_get
-        limits = self.config.limits
-        self._bus = EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
+        self._bus = EventBus(config.limits.event_queue_max, config.limits.event_queue_bytes_max)
         self._identity: Identity | None = None
         self._node: Server | None = None
         self._bootstrap_task: asyncio.Task[None] | None = None
@@ -451,6 +452,7 @@ class Lifecycle:
             http_get=self._http_get,
             settings=self._settings,
             search_runtime=self.search_runtime,
+            memory=self.memory,
         )
         self._api_keys = self._node.api_keys
         self._diagnostics = Diagnostics(
@@ -672,11 +674,13 @@ class Lifecycle:
         )
 
 
-def _folder_volume(data_dir: Path, config: ClusterConfig) -> Volume:
+def _folder_volume(data_dir: Path, config: ClusterConfig, memory: MemoryBudget) -> Volume:
     scrub = Scrub(
         config.storage.scrub_bytes_per_s, config.replication.consistency_check_interval_ms / 1000
     )
-    return FolderVolume(data_dir, reserve_bytes=config.storage.reserve_bytes, scrub=scrub)
+    return FolderVolume(
+        data_dir, reserve_bytes=config.storage.reserve_bytes, scrub=scrub, memory=memory
+    )
 
 
 def _in_memory() -> Callable[[], Engine]:

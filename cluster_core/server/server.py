@@ -22,6 +22,7 @@ from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
 from cluster_core.common.ports import (
     Engine,
@@ -126,6 +127,7 @@ class Server:
         wall: VerifiedWallClock,
         transport: Transport,
         config: ClusterConfig,
+        memory: MemoryBudget,
         random: Random,
         targets: Targets,
         other_cluster: OtherCluster,
@@ -148,6 +150,7 @@ class Server:
         self.engine = engine
         self.clock = clock
         self.config = config
+        self.memory = memory
         self.targets = targets
         self.bus = bus
         self.supervisor = supervisor
@@ -204,6 +207,7 @@ class Server:
             send=self._send,
             on_leader=self.events.leader_changed,
             on_storage_failed=self._on_storage_failed,
+            memory=self.memory,
         )
         self.host.on_crash = partial(self.supervisor.record_fatal, "Raft")
 
@@ -403,7 +407,6 @@ class Server:
         self.replacements = Replacements(
             meta, self.members, self.placements, self.reads, clock, self.initial_cluster.cluster_id
         )
-        has_cache = config.storage.column_cache_bytes_max > 0
         self.queries = Queries(
             self.reads,
             self.follower_reads,
@@ -415,13 +418,17 @@ class Server:
             has_peers=lambda: len(self.member_directory.members.present) > 1,
             require_kept=self._require_kept,
             mode=meta.mode,
-            gather_of=self._cached_gather if has_cache else ScatterGather,
+            gather_of=self._query_gather,
         )
 
-    def _cached_gather(
+    def _query_gather(
         self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
     ) -> ScatterGather:
-        return self.statements.columns.gather(host, point, limits, deadline)
+        has_cache = self.config.storage.column_cache_bytes_max > 0
+        gather_of = self.statements.columns.gather if has_cache else ScatterGather
+        gather = gather_of(host, point, limits, deadline)
+        gather.memory = self.memory
+        return gather
 
     def _wire_writes(self, delivery: Delivery, owners: KeyOwners) -> None:
         """Create the write path and bulk deletion."""
@@ -592,6 +599,7 @@ class Server:
         from cluster_core.coordinator.statements.execution.statements import Statements
         from cluster_core.coordinator.statements.reads.statistics import Sampler
         from cluster_core.csv_input.files import CsvFiles
+        from cluster_core.cypher.governor import ResourceGovernor
 
         sampler = Sampler(self.host, self.engine, self.initial_cluster.partition_count)
         context = StatementContext(
@@ -610,6 +618,7 @@ class Server:
                 self._history_epoch,
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
+                self.memory,
             ),
             self.activity,
             CsvFiles(self.config.imports, self._http_get),
@@ -621,6 +630,7 @@ class Server:
                 lambda: self.mode().name == "open",
             ),
             self.searches,
+            ResourceGovernor(self.memory),
         )
         return Statements(context)
 
@@ -645,6 +655,7 @@ class Server:
             None if folder is None else SavedCopies(folder, (cluster.cluster_id, cluster.lost)),
             self.search_metrics,
             self.config.storage.search_index_bytes_max,
+            self.memory,
         )
 
     def _history_epoch(self) -> int:

@@ -24,6 +24,7 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, Name, Timestamp
 from cluster_core.storage import keys
@@ -39,6 +40,8 @@ quickly.
 RECORD_BYTES_MAX: Final = 16 << 10
 """The largest record that is cached. A larger one takes far longer to decode than to find."""
 
+_STEP_BYTES: Final = 256 << 10
+"""The cache takes memory from the budget in steps of this size."""
 _ENTRY_BYTES: Final = 400
 _RUN_BYTES: Final = 200
 _LABEL_BYTES: Final = 56
@@ -72,9 +75,10 @@ class _CacheEntry(msgspec.Struct, gc=False):
 
 
 class RecordCache:
-    """The record cache of one server. Beyond ``bytes_max``, it evicts in LRU order."""
+    """The record cache of one server. It evicts in LRU order, beyond ``bytes_max`` or what
+    ``memory`` has free."""
 
-    def __init__(self, engine: Engine, bytes_max: int) -> None:
+    def __init__(self, engine: Engine, bytes_max: int, memory: MemoryBudget | None = None) -> None:
         self.size = 0
         """In bytes."""
         self.hits = 0
@@ -84,6 +88,7 @@ class RecordCache:
         """Adjacency entries read from the engine. Readers use it to decide when to yield."""
         self._engine = engine
         self._bytes_max = bytes_max
+        self._reservation = (memory or MemoryBudget()).register("record_cache", self._fit)
         self._kept: OrderedDict[bytes, _CacheEntry] = OrderedDict()
         """Keyed by generation, table, and id or unique key."""
         self._lives: dict[GroupId, bytes] = {}
@@ -197,7 +202,12 @@ class RecordCache:
             self.size -= self._kept.pop(place).size
         self._kept[place] = kept
         self.size += kept.size
-        while self.size > self._bytes_max:
+        if self.size > self._reservation.size_bytes:
+            self._fit(min(self.size + _STEP_BYTES, self._bytes_max, self._reservation.room_bytes))
+
+    def _fit(self, size_bytes: int) -> None:
+        self._reservation.record(size_bytes)
+        while self.size > size_bytes:
             self.size -= self._kept.popitem(last=False)[1].size
 
 

@@ -156,6 +156,7 @@ class RocksEngine:
         *,
         block_cache_bytes: int = 128 << 20,
         write_buffer_bytes: int | None = None,
+        write_buffer_bytes_max: int = WRITE_BUFFER_BYTES_MAX,
         reserve_bytes: int = 0,
         scrub: Scrub | None = None,
     ) -> None:
@@ -178,7 +179,7 @@ class RocksEngine:
         self._measured = (0, 0)
         if write_buffer_bytes is None:
             part = capacity_bytes(self._path) // _WRITE_BUFFER_SHARE
-            write_buffer_bytes = min(max(part, 1 << 20), WRITE_BUFFER_BYTES_MAX)
+            write_buffer_bytes = min(max(part, 1 << 20), write_buffer_bytes_max)
         self._lock = FolderLock(self._path)
         try:
             begin_folder(self._path)

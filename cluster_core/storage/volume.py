@@ -12,6 +12,7 @@ from secrets import token_hex
 from threading import Thread
 from typing import Final
 
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import RAFT, Engine
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed
 from cluster_core.storage import keys, sidecar
@@ -57,11 +58,19 @@ def store_files(folder: Path) -> list[Path]:
 class FolderVolume:
     """A :class:`~cluster_core.common.ports.Volume` for a RocksDB store in ``folder``."""
 
-    def __init__(self, folder: Path, *, reserve_bytes: int = 0, scrub: Scrub | None = None) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        *,
+        reserve_bytes: int = 0,
+        scrub: Scrub | None = None,
+        memory: MemoryBudget | None = None,
+    ) -> None:
         self.location = str(folder)
         self._folder = Path(folder)
         self._reserve_bytes = reserve_bytes
         self._scrub = scrub or Scrub()
+        self._memory = memory or MemoryBudget()
         self._lock: FolderLock | None = None
         """Held while the folder has a damaged store that no engine has open."""
 
@@ -74,7 +83,13 @@ class FolderVolume:
             self._move_files()
         self.close()
         try:
-            engine = RocksEngine(self._folder, reserve_bytes=self._reserve_bytes, scrub=self._scrub)
+            engine = RocksEngine(
+                self._folder,
+                block_cache_bytes=self._memory.block_cache_bytes,
+                write_buffer_bytes_max=self._memory.write_buffer_bytes,
+                reserve_bytes=self._reserve_bytes,
+                scrub=self._scrub,
+            )
         except StorageDamaged:
             self._lock = FolderLock(self._folder)
             raise

@@ -12,6 +12,7 @@ import msgspec
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, Role
 from cluster_core.common.activity import RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.status import (
     BackupJobStatus,
@@ -163,6 +164,7 @@ class FakeDatabase:
 
     def __init__(self, limits: LimitConfig | None = None) -> None:
         self.config = ClusterConfig(limits=limits or LimitConfig())
+        self.memory = MemoryBudget(2 << 30)
         self.calls: list[tuple[Any, dict[str, Any]]] = []
         self.failure: BaseException | None = None
         self.failing: dict[int, KotobaError] = {}
@@ -588,6 +590,7 @@ class FakeDatabase:
             cache_hits=90,
             cache_misses=10,
             cache_bytes=7_000,
+            memory=self.memory.metrics(),
             columns=ColumnCacheMetrics(size_bytes=9_000, hits=40, misses=3, builds=2),
         )
 

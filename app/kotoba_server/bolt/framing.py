@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from io import BytesIO
 from typing import Final, NamedTuple
 
 from cluster_core.errors import RequestError, TooLarge
@@ -79,14 +80,15 @@ class Chunks:
 
     def __init__(self) -> None:
         self._buffer = bytearray()
-        self._message = bytearray()
+        self._message = BytesIO()
+        """It hands over its buffer, where a ``bytearray`` would be copied."""
 
     def feed(self, data: bytes) -> None:
         self._buffer += data
 
     def __len__(self) -> int:
         """Return the number of buffered bytes."""
-        return len(self._buffer) + len(self._message)
+        return len(self._buffer) + self._message.tell()
 
     def next(self, bytes_max: int, setting: str | None = None) -> bytes | None:
         """Return the next message, or None if it is incomplete.
@@ -99,15 +101,15 @@ class Chunks:
             if len(come) < 2:
                 return None
             size = come[0] << 8 | come[1]
-            if len(message) + size > bytes_max:
+            if message.tell() + size > bytes_max:
                 raise _too_large(bytes_max, setting)
             if len(come) < 2 + size:
                 return None
-            message += come[2 : 2 + size]
+            message.write(come[2 : 2 + size])
             del come[: 2 + size]
-            if not size and message:  # an empty chunk on its own is a keep-alive
-                self._message = bytearray()
-                return bytes(message)
+            if not size and message.tell():  # an empty chunk on its own is a keep-alive
+                self._message = BytesIO()
+                return message.getvalue()
         raise Violation("The message has too many small chunks")
 
 

@@ -23,6 +23,7 @@ from cluster_core.graph.model.float_lists import (
     unpack_floats,
 )
 from kotoba_server.bolt.framing import Violation
+from kotoba_server.gateway.parsing.parameter_memory import AddMemory, TextSize
 from kotoba_server.gateway.rendering.nested_json import BYTES_PER_TURN, Write
 
 __all__ = [
@@ -43,6 +44,8 @@ _FLOATS_AT_ONCE: Final = 4_096
 _FLOATS_PER_VALUE: Final = 16
 _BYTES_PER_VALUE: Final = 512
 """So many packed floats, or bytes of text, take as long as one other value."""
+_LONG_BYTES: Final = 1 << 20
+"""A longer string is measured, in pieces of this size, before it is decoded."""
 _ITEM_BYTES: Final = 32
 _STRING_BYTES: Final = 32
 _CONTAINER_BYTES: Final = 160
@@ -185,7 +188,10 @@ def _width(value: int) -> int:
 
 
 class _Header(NamedTuple):
-    """The start of a list, map or structure. The ``size`` of a map counts keys and values."""
+    """The start of a list, map or structure, or of a long string or byte string.
+
+    The ``size`` of a map counts keys and values.
+    """
 
     kind: int
     tag: int
@@ -195,13 +201,14 @@ class _Header(NamedTuple):
 def unpack(
     data: bytes,
     revive: Callable[[Structure], object],
-    claim: Callable[[int], None],
+    claim: AddMemory,
     values_max: float = inf,
 ) -> Generator[None, None, Structure]:
     """Decode the message in ``data``. ``revive`` converts nested structures to values.
 
-    ``claim`` is called with the memory that each time slice has taken, and may raise. Raises
-    Violation, and TooLarge for more than ``values_max`` values or :data:`DEPTH_MAX` levels.
+    ``claim`` is called with the memory that each time slice has taken, or that a long string is
+    about to take. It may raise. Raises Violation, and TooLarge for more than ``values_max`` values
+    or :data:`DEPTH_MAX` levels.
     """
     try:
         if data[0] & 0xF0 != _STRUCTURE:
@@ -216,7 +223,7 @@ def unpack(
 def _unpack(
     reader: _Reader,
     revive: Callable[[Structure], object],
-    claim: Callable[[int], None],
+    claim: AddMemory,
     values_max: float,
 ) -> Generator[None, None, Structure]:
     header, reader.at = _read(reader.data, 0)
@@ -227,7 +234,10 @@ def _unpack(
         if reader.work >= VALUES_PER_TURN:
             claim(reader.end_slice())
             yield
-        if inner := reader.scalars(items, header.size):
+        inner = reader.scalars(items, header.size)
+        if inner and inner.kind in (_STRING, _BYTES):
+            items.append((yield from reader.long_value(inner, claim)))
+        elif inner:
             outer.append((header, items))
             header, items = inner, []
             announced += header.size // 2 if header.kind == _MAP else header.size
@@ -273,7 +283,7 @@ class _Reader:
         return memory
 
     def scalars(self, items: list[Any], size: int) -> _Header | None:
-        """Append values until ``items`` has ``size``, the time slice ends or a container starts.
+        """Append values until ``items`` has ``size``, the time slice ends or a header follows.
 
         A container's memory is counted by its header, so an excessive one is refused early.
         """
@@ -302,7 +312,8 @@ class _Reader:
                 value, at = _read(data, at)
                 if type(value) is _Header:
                     header = value
-                    self._memory += _CONTAINER_BYTES + _ITEM_BYTES * header.size
+                    if header.kind not in (_STRING, _BYTES):
+                        self._memory += _CONTAINER_BYTES + _ITEM_BYTES * header.size
                     break
                 self._memory += value.__sizeof__()
                 if at - self.at > BYTES_PER_TURN:
@@ -312,6 +323,22 @@ class _Reader:
         self.work += 1 + len(items) - before + (at - self.at) // _BYTES_PER_VALUE
         self.at = at
         return header
+
+    def long_value(self, header: _Header, claim: AddMemory) -> Generator[None, None, str | bytes]:
+        """Read the string or byte string that ``header`` starts, once its memory is claimed."""
+        begin, self.at = self.at, self.at + header.size
+        if self.at > len(self.data):
+            raise IndexError
+        self.work += header.size // _BYTES_PER_VALUE
+        if header.kind == _BYTES:
+            claim(header.size)
+            return self.data[begin : self.at]
+        text = TextSize()
+        for start in range(begin, self.at, _LONG_BYTES):
+            text.add_utf8(self.data[start : min(start + _LONG_BYTES, self.at)])
+            yield
+        claim(text.size_bytes, text.scratch_bytes)
+        return str(memoryview(self.data)[begin : self.at], "utf-8")
 
 
 def _read(data: bytes, at: int) -> tuple[Any, int]:
@@ -333,6 +360,8 @@ def _read(data: bytes, at: int) -> tuple[Any, int]:
         return _Header(kind, data[at], size), at + 1
     if kind in (_LIST, _MAP):
         return _Header(kind, 0, 2 * size if kind == _MAP else size), at
+    if size > _LONG_BYTES:
+        return _Header(kind, 0, size), at
     content = data[at : at + size]
     if len(content) < size:
         raise IndexError

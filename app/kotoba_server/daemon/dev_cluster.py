@@ -33,7 +33,7 @@ from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, KotobaError, Request, Unreachable
 from kotoba_server.private_files import close_to_others
 from kotoba_server.settings import child_environment, option_of
-from kotoba_server.settings.memory import default_column_cache_bytes
+from kotoba_server.settings.memory import default_memory_bytes
 
 __all__ = [
     "ClusterFailed",
@@ -52,7 +52,8 @@ PORTS = (20_000, 32_000)
 _STOP_S: Final = 10.0
 """A server that has not stopped this long after SIGTERM is killed."""
 _SECRET_FILE: Final = "cluster-secret"
-_BUDGETS: Final = ("KOTOBA_COLUMN_CACHE_BYTES_MAX", "KOTOBA_SEARCH_INDEX_BYTES_MAX")
+_MEMORY: Final = "KOTOBA_MEMORY_BYTES_MAX"
+_CEILINGS: Final = ("KOTOBA_COLUMN_CACHE_BYTES_MAX", "KOTOBA_SEARCH_INDEX_BYTES_MAX")
 _POLL_S: Final = 0.02
 _SETTLED_POLL_S: Final = 0.1
 _READY: Final = Request(
@@ -157,12 +158,13 @@ class LocalCluster:
         self.folder = folder or Path(tempfile.mkdtemp(prefix="kotoba-"))
         _check_folders(self.folder / f"node{number}" for number in range(1, nodes + 1))
         self._options = dict(options or {})
-        budget = str(default_column_cache_bytes(nodes * (processes or 1)))
+        budget = str(default_memory_bytes(nodes * (processes or 1)))
         self._environment = {
             **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
-            # Variables, so that ``options`` override them and an older release ignores them.
-            **{name: os.environ.get(name) or budget for name in _BUDGETS},
+            **{name: value for name in _CEILINGS if (value := os.environ.get(name))},
+            # A variable, so that ``options`` override it and an older release ignores it.
+            _MEMORY: os.environ.get(_MEMORY) or budget,
         }
         self._certs = certs
         self._processes = processes

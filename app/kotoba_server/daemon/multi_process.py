@@ -33,8 +33,7 @@ def nodes_of(machine: NodeSettings) -> list[NodeSettings]:
         **machine.given(),
         "zone": machine.zone or machine.node_id,
         "peers": peers,
-        "column_cache_bytes_max": machine.column_cache_bytes,
-        "search_index_bytes_max": machine.search_index_bytes,
+        "memory_bytes_max": machine.memory_bytes,
         "stop_on_stdin_eof": True,
     }
     return [load_settings(NodeSettings, shared | _own(machine, place)) for place in range(count)]

@@ -24,6 +24,7 @@ from cluster_core.server.migration import migrate, needs_migration
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
 from kotoba_server.daemon.multi_process import check_folders, nodes_of
+from kotoba_server.daemon.process_memory import ProcessMemory
 from kotoba_server.daemon.systemd import tell_manager
 from kotoba_server.logs import configure_logs
 from kotoba_server.private_files import close_to_others, write_privately
@@ -259,6 +260,7 @@ def _compose(
         http_get=http_get,
         settings=lambda: listed_settings(settings),
     )
+    cluster.memory.process = ProcessMemory()
 
     def keys_bypassed() -> list[str]:
         has_keys = cluster.identify(None, may_be_old=True) is None

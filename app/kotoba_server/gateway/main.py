@@ -36,7 +36,7 @@ from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dash
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
-from kotoba_server.gateway.parsing.bodies import Bodies
+from kotoba_server.gateway.parsing.bodies import Bodies, release_body
 from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
 from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
@@ -132,7 +132,7 @@ def create_app(
     metrics = Metrics(certificate_expires_at)
     api = create_api()
     access = Access(database, api.routes, AuditLog(), wants_keys=wants_keys)
-    bodies = Bodies(access, database.config.limits)
+    bodies = Bodies(access, database.config.limits, database.memory)
     handlers = DataHandlers(database, access, bodies, forward_default=forward_default)
     api.state.database = database
     api.state.metrics = metrics
@@ -323,6 +323,7 @@ class Gateway:
                 await self._serve(scope, receive, send)
         finally:
             self.access.leave(scope)
+            release_body(scope)
 
     def _serve(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         path: str = scope["path"]

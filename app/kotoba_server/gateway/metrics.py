@@ -26,6 +26,7 @@ from cluster_core.common.metrics import (
     BUCKETS_S,
     ColumnCacheMetrics,
     Durations,
+    MemoryMetrics,
     SearchMetrics,
     ServerMetrics,
 )
@@ -307,10 +308,34 @@ def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
     yield _gauge(
         "kotoba_cache_bytes", "Size of the record cache; see cache_bytes_max.", measures.cache_bytes
     )
+    yield from _memory_metrics(measures.memory)
     yield from _column_cache_metrics(measures.columns)
     yield from _search_metrics(measures.search)
     yield from _backup_metrics(measures.backups)
     yield from _task_metrics(measures.tasks)
+
+
+def _memory_metrics(memory: MemoryMetrics) -> Iterator[Metric]:
+    if memory.total_bytes is not None:
+        yield _gauge(
+            "kotoba_memory_budget_bytes",
+            "The total of the memory budget; see memory_bytes_max.",
+            memory.total_bytes,
+        )
+    yield _gauges(
+        "kotoba_memory_reserved_bytes",
+        "Memory that each share of the budget holds.",
+        "share",
+        dict(memory.used_bytes),
+    )
+    for name, meaning, counts in (
+        ("kotoba_memory_refusals", "Work refused for lack of memory.", memory.refusals),
+        ("kotoba_memory_evicted_bytes", "Memory that caches gave up.", memory.evicted_bytes),
+    ):
+        family = CounterMetricFamily(name, meaning, labels=("share",))
+        for share, count in counts:
+            family.add_metric((share,), count)
+        yield family
 
 
 def _column_cache_metrics(cache: ColumnCacheMetrics) -> Iterator[Metric]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Literal, Protocol
 from cluster_core.catalog.api_keys import ApiKey, Role
 from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ServerMetrics
 from cluster_core.common.status import (
     BackupJobStatus,
@@ -67,6 +68,8 @@ class Database(Protocol):
     def node_id(self) -> NodeId: ...
     @property
     def config(self) -> ClusterConfig: ...
+    @property
+    def memory(self) -> MemoryBudget: ...
 
     def read_promptly(self, digest: Digest, timeout_ms: int, tell: ReadCallback) -> bool: ...
 

@@ -1,4 +1,4 @@
-"""The memory that this process may use, and the default budget of the column cache."""
+"""The memory that this process may use, and the default memory budget."""
 
 from __future__ import annotations
 
@@ -7,15 +7,20 @@ from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-__all__ = ["default_column_cache_bytes", "usable_memory_bytes"]
+from cluster_core.common.config import MEMORY_BYTES_MIN
 
-_LIMIT_FILES: Final = {"cgroup2": "memory.max", "cgroup": "memory.limit_in_bytes"}
-"""The file with a group's limit, by the file system type of cgroup v2 and v1."""
+__all__ = ["default_memory_bytes", "usable_memory_bytes"]
+
+_LIMIT_FILES: Final = {
+    "cgroup2": ("memory.max", "memory.high"),
+    "cgroup": ("memory.limit_in_bytes",),
+}
+"""The files with a group's limits, by the file system type of cgroup v2 and v1."""
 
 
-def default_column_cache_bytes(servers: int = 1) -> int:
-    """Return the budget of each of ``servers`` that share a quarter of the usable memory."""
-    return usable_memory_bytes() // 4 // max(servers, 1)
+def default_memory_bytes(servers: int = 1) -> int:
+    """Return the memory budget of each of ``servers`` that share the usable memory."""
+    return max(usable_memory_bytes() // max(servers, 1), MEMORY_BYTES_MIN)
 
 
 def usable_memory_bytes(proc: Path = Path("/proc/self")) -> int:
@@ -26,7 +31,7 @@ def usable_memory_bytes(proc: Path = Path("/proc/self")) -> int:
 
 
 def _limit_files(proc: Path) -> Iterator[Path]:
-    """Yield the limit file of the process's group, and of each ancestor that is mounted."""
+    """Yield the limit files of the process's group, and of each ancestor that is mounted."""
     groups = _memory_groups(proc)
     for line in _lines(proc / "mountinfo"):
         mount, _, source = line.partition(" - ")
@@ -35,7 +40,8 @@ def _limit_files(proc: Path) -> Iterator[Path]:
         # A container may have only a subtree of the hierarchy mounted.
         if kind in groups and groups[kind].is_relative_to(root):
             own = groups[kind].relative_to(root)
-            yield from (Path(folder, group, _LIMIT_FILES[kind]) for group in (own, *own.parents))
+            for group in (own, *own.parents):
+                yield from (Path(folder, group, name) for name in _LIMIT_FILES[kind])
 
 
 def _memory_groups(proc: Path) -> dict[str, PurePosixPath]:

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from cluster_core.common.config import CYPHER_LIMITS, ClusterConfig, Subject
+from cluster_core.common.config import CYPHER_LIMITS, MEMORY_BYTES_MIN, ClusterConfig, Subject
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, key_in, variable_of
 from kotoba_server.settings.core import (
@@ -20,10 +20,7 @@ from kotoba_server.settings.core import (
     config_with,
     setting_field,
 )
-from kotoba_server.settings.memory import (
-    default_column_cache_bytes,
-    usable_memory_bytes,
-)
+from kotoba_server.settings.memory import default_memory_bytes
 from kotoba_server.settings.values import (
     check_address,
     check_addresses,
@@ -133,10 +130,13 @@ class _ProcessSettings(BaseSettings):
     insecure: bool = setting_field(False, Subject.SECURITY)
     """Listen beyond this machine even without API keys, TLS or peer authentication. Anyone who
     reaches the server can then read and write everything."""
+    memory_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=MEMORY_BYTES_MIN)
+    """Memory of each server in all. When it runs short, caches shrink, and then large requests are
+    refused. The other memory settings limit parts of it. Default: physical memory or the cgroup's
+    limit, whichever is less, divided by --processes."""
     column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for the column cache, which speeds up Cypher reads if the whole graph
-    fits. 0 turns it off. Default: a quarter of physical memory or of the cgroup's limit, whichever
-    is less, divided by --processes."""
+    fits. 0 turns it off. Default: a quarter of --memory-bytes-max."""
     search_index_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for all vector and full-text indexes. Searches in an index that does
     not fit fail. Default: as for --column-cache-bytes-max."""
@@ -284,18 +284,23 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         return self.data_dir if self.data_dir is not None else Path("data") / self.node_id
 
     @property
+    def memory_bytes(self) -> int:
+        """The memory budget of one server."""
+        return self.memory_bytes_max or default_memory_bytes(self.processes or 1)
+
+    @property
     def column_cache_bytes(self) -> int:
-        """The budget of one server's column cache."""
+        """The limit of one server's column cache."""
         if self.column_cache_bytes_max is not None:
             return self.column_cache_bytes_max
-        return default_column_cache_bytes(self.processes or 1)
+        return self.memory_bytes // 4
 
     @property
     def search_index_bytes(self) -> int:
-        """The budget of one server's search indexes."""
+        """The limit of one server's search indexes."""
         if self.search_index_bytes_max is not None:
             return self.search_index_bytes_max
-        return default_column_cache_bytes(self.processes or 1)
+        return self.memory_bytes // 4
 
     def given(self) -> dict[str, Any]:
         """Return the explicitly set values, from which equal settings can be loaded."""
@@ -308,13 +313,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         for name, (general, _) in CYPHER_LIMITS.items():
             if general in self.model_fields_set and name not in self.model_fields_set:
                 values[f"limits.{name}"] = getattr(self, general)
-        if "cypher_parameter_bytes_max" not in self.model_fields_set:
-            values["limits.cypher_parameter_bytes_max"] = min(
-                DEFAULTS.limits.cypher_parameter_bytes_max, usable_memory_bytes() // 4
-            )
-        if "transaction_memory_bytes_max" not in self.model_fields_set:
-            path = "limits.transaction_memory_bytes_max"
-            values[path] = min(values[path], usable_memory_bytes() // 2 // (self.processes or 1))
+        values["memory_bytes_max"] = self.memory_bytes
         values["storage.column_cache_bytes_max"] = self.column_cache_bytes
         values["storage.search_index_bytes_max"] = self.search_index_bytes
         values["replication.dedupe_retention_ms"] = min(

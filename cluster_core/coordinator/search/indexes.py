@@ -14,10 +14,12 @@ from typing import Final, NamedTuple
 
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import SearchMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.coordinator.search.feed import VersionFeed
 from cluster_core.coordinator.search.local_index import Content, LocalIndex, Resources
+from cluster_core.coordinator.search.memory import SearchMemory
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.search.saved import SavedCopies
@@ -66,17 +68,23 @@ class SearchIndexes:
         saved: SavedCopies | None,
         metrics: SearchMetrics,
         bytes_max: int,
+        budget: MemoryBudget,
     ) -> None:
         self.workers: Final = workers
         self.metrics: Final = metrics
         self.local: Final[dict[int, LocalIndex]] = {}
         self._table = table
-        self._resources = Resources(feed, workers, saved, metrics, bytes_max, self._used_bytes)
+        self._memory = SearchMemory(budget, bytes_max, self._used_bytes, self._drop_historic)
+        self._resources = Resources(feed, workers, saved, metrics, self._memory)
         self._upkeep: dict[int, asyncio.Task[None]] = {}
         self._is_closed = False
 
     def _used_bytes(self, with_historic: bool) -> int:
         return sum(index.size_bytes(with_historic) for index in self.local.values())
+
+    def _drop_historic(self) -> None:
+        for index in self.local.values():
+            index.historic = None
 
     def of(self, definition: IndexDefinition) -> LocalIndex:
         """Return the index for a definition of the local catalog, and start it if it is new."""
@@ -111,10 +119,9 @@ class SearchIndexes:
                 if kept != declared.keys() and (saved := self._resources.saved) is not None:
                     kept = set(declared)
                     await self.workers.background(partial(saved.keep_only, kept))
-            if not self._resources.has_room(for_historic=True):
-                for index in self.local.values():
-                    index.historic = None
-            self.metrics.size_bytes = self._used_bytes(with_historic=True)
+            if not self._memory.has_room(for_historic=True):
+                self._drop_historic()
+            self.metrics.size_bytes = self._memory.record()
             contents = [index.current for index in self.local.values()]
             self.metrics.backlog = sum(it.structure.backlog for it in contents if it is not None)
             del contents  # a discarded index must not stay in memory
@@ -124,6 +131,7 @@ class SearchIndexes:
     async def _drop(self, dropped: int) -> None:
         tasks = [self._upkeep.pop(dropped), *self.local.pop(dropped).close()]
         tasks[0].cancel()
+        self._memory.record()
         for index in self.local.values():
             index.resume()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -186,7 +194,7 @@ class _Upkeep:
             await resources.workers.background(structure.maintain)
             if structure.saves_maintenance:
                 content.saved_revision = None
-            if not resources.has_room():
+            if not resources.memory.has_room():
                 self._index.overflow()
                 return LOOK_EVERY_S
         if resources.saved is not None and self._is_save_due(content):
@@ -204,6 +212,11 @@ class _Upkeep:
         if self._index.valid() is not content:
             return
         began, definition, revision = self._now(), self._index.definition, content.rows.revision
+        copies = self._resources.memory.reserve_save(content.size_bytes, content.rows.count)
+        if copies is None:
+            log.info("search index %d is saved later, because memory is short", definition.id)
+            self._saved_at, self._save_due = began, began + SAVE_EVERY_S
+            return
         turns = {partition: state.turn for partition, state in content.cursor.states.items()}
         save = partial(saved.save, definition, turns, content.rows.image(), content.structure)
         try:
@@ -211,5 +224,7 @@ class _Upkeep:
             content.saved_revision = revision
         except (OSError, RuntimeError) as error:  # a library reports a full disk as the latter
             log.warning("search index %d was not saved: %s", definition.id, error)
+        finally:
+            copies.release()
         self._saved_at = self._now()
         self._save_due = self._saved_at + SAVE_EVERY_S + SAVE_PAUSE * (self._saved_at - began)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
@@ -20,6 +20,7 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Partition
 from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState
 from cluster_core.coordinator.search.feed import VersionFeed
+from cluster_core.coordinator.search.memory import SearchMemory
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -54,13 +55,7 @@ class Resources:
     workers: Workers
     saved: SavedCopies | None
     metrics: SearchMetrics
-    bytes_max: int
-    used_bytes: Callable[[bool], int]
-    """Returns the size of all indexes, with or without those of old snapshots."""
-
-    def has_room(self, more_bytes: int = 0, *, for_historic: bool = False) -> bool:
-        """The indexes of old snapshots only get the memory that the current ones leave."""
-        return self.used_bytes(for_historic) + more_bytes <= self.bytes_max
+    memory: SearchMemory
 
 
 @dataclass(slots=True, eq=False)
@@ -117,7 +112,7 @@ class LocalIndex:
         detail = (
             f"the index `{name_of(self.definition)}` does not fit the memory for search indexes"
         )
-        return TooLarge.beyond("search_index_bytes_max", self._resources.bytes_max, detail)
+        return self._resources.memory.too_large(detail)
 
     def close(self) -> list[asyncio.Task[Any]]:
         """Free the content, and return the cancelled tasks."""
@@ -220,7 +215,7 @@ class LocalIndex:
         self._paused_until = 0.0
 
     def _require_room(self, content: Content, more_bytes: int = 0) -> None:
-        if not self._resources.has_room(more_bytes, for_historic=content.is_historic):
+        if not self._resources.memory.has_room(more_bytes, for_historic=content.is_historic):
             raise self.too_large()
 
     # Advancing.
@@ -259,6 +254,7 @@ class LocalIndex:
                         size += change.size_bytes
                 if size:
                     self._require_room(content, size // 2)  # floats take half
+                    await self._resources.memory.admit_changes(size // 2)
         return list(in_chunks(changes, _CHANGES_PER_TURN))
 
     async def _apply(self, content: Content, changes: list[Change]) -> None:
@@ -267,6 +263,7 @@ class LocalIndex:
             add = partial(content.structure.add, first_row, entries)
             await self._resources.workers.foreground(add, _ADD_US * len(entries))
             self._require_room(content)
+            self._resources.memory.record()
 
     # Building and loading.
 
@@ -285,6 +282,8 @@ class LocalIndex:
         try:
             async with aclosing(pages):
                 async for page in pages:
+                    size = sum(change.size_bytes for change in page) // 2
+                    await self._resources.memory.admit_page(size)
                     await self._apply(content, page)
                     self.progress = len(cursor.states) / len(point.applied)
         finally:

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.memory import Reservation
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
@@ -205,9 +206,13 @@ class ExecutionContext:
                 self.limits.cypher_memory_bytes_max,
                 "the statement uses too much memory: filter before sorting, grouping or writing",
             )
-        if (more := held - self._claimed_bytes) > CLAIM_BYTES:
-            self.governor.claim(more, self.limits)
+        if held - self._claimed_bytes > CLAIM_BYTES:
+            self._reservation.resize(held)
             self._claimed_bytes = held
+
+    @cached_property
+    def _reservation(self) -> Reservation:
+        return self.governor.reserve(self.limits)
 
     def require_short(self, rows: int, passing_before: int) -> None:
         """Raise BatchTooLong if the values made so far for a long batch are large."""
@@ -216,7 +221,8 @@ class ExecutionContext:
             raise BatchTooLong
 
     def close(self) -> None:
-        self.governor.release(self._claimed_bytes)
+        if self._claimed_bytes:
+            self._reservation.release()
         if self.view is not None:
             self.view.close()
 

@@ -19,7 +19,7 @@ def search_index_too_large(facts: Facts) -> Iterator[Issue]:
             severity="warning",
             summary=f"a vector or full-text index does not fit the memory of {listed(names)}: "
             "searches in it fail there, and SHOW INDEXES names it",
-            action="Restart with a larger --search-index-bytes-max, or drop an index",
+            action="Raise --search-index-bytes-max or the memory, or drop an index",
             command="kotoba-cluster --search-index-bytes-max=BYTES",
             nodes=names,
         )
@@ -34,7 +34,7 @@ def column_cache_too_small(facts: Facts) -> Iterator[Issue]:
             severity="notice",
             summary=f"the graph does not fit the column cache of {listed(names)}: Cypher reads "
             "the store there, which is slower",
-            action="Restart with a larger --column-cache-bytes-max, or with 0 to turn it off",
+            action="Restart with a larger --column-cache-bytes-max or more memory; 0 turns it off",
             command="kotoba-cluster --column-cache-bytes-max=BYTES",
             nodes=names,
         )

@@ -32,7 +32,7 @@ def packed(value: Any) -> bytes:
 
 
 def unpacking(data: bytes) -> Generator[None, None, Structure]:
-    return unpack(data, lambda structure: structure, lambda size: None, 1 << 20)
+    return unpack(data, lambda structure: structure, lambda *sizes: None, 1 << 20)
 
 
 def unpacked(data: bytes) -> Structure:

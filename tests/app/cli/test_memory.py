@@ -1,4 +1,4 @@
-"""Tests of the usable memory, and of the column cache budget that is derived from it."""
+"""Tests of the usable memory, and of the budget that is derived from it."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.daemon.multi_process import nodes_of
+from kotoba_server.daemon.process_memory import ProcessMemory
 from kotoba_server.settings import NodeSettings, SettingError, load_settings, memory
 
 PHYSICAL = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+GIB = 1 << 30
 V1, V2 = "memory.limit_in_bytes", "memory.max"
 
 
@@ -21,6 +23,8 @@ V1, V2 = "memory.limit_in_bytes", "memory.max"
     [
         ("0::/a/b", "cgroup2", "/", {f"a/b/{V2}": 500, f"a/{V2}": 900, f"a/c/{V2}": 1}, 500),
         ("0::/a/b", "cgroup2", "/", {f"a/b/{V2}": "max", f"a/{V2}": 900}, 900),
+        ("0::/a/b", "cgroup2", "/", {f"a/b/{V2}": 500, "a/memory.high": 400}, 400),
+        ("0::/a", "cgroup2", "/", {f"a/{V2}": 500, "a/memory.high": "max"}, 500),
         ("0::/", "cgroup2", "/", {V2: 700}, 700),
         ("0::/a", "cgroup2", "/", {f"a/{V2}": "max"}, PHYSICAL),
         ("0::/a", "cgroup2", "/other", {V2: 1}, PHYSICAL),
@@ -46,17 +50,38 @@ def test_without_cgroups_all_physical_memory_is_usable(tmp_path) -> None:
     assert memory.usable_memory_bytes(tmp_path) == PHYSICAL
 
 
-def budget_of(settings: NodeSettings) -> int:
-    return settings.cluster_config().storage.column_cache_bytes_max
+def test_resident_memory_leaves_out_mapped_files(tmp_path) -> None:
+    process = ProcessMemory(tmp_path / "statm")
+    process.trim()
+    assert process.resident_bytes() == 0
+    (tmp_path / "statm").write_text("9000 700 200 1 0 800 0\n")
+    assert process.resident_bytes() == 500 * os.sysconf("SC_PAGE_SIZE")
 
 
-@pytest.mark.parametrize(("given", "alone", "shared"), [(None, 1200, 400), (0, 0, 0), (7, 7, 7)])
+def limits_of(settings: NodeSettings) -> tuple[int, int]:
+    config = settings.cluster_config()
+    return config.memory_bytes_max, config.storage.column_cache_bytes_max
+
+
+@pytest.mark.parametrize(
+    ("given", "alone", "shared"),
+    [
+        ({}, (12 * GIB, 3 * GIB), (4 * GIB, GIB)),
+        ({"column_cache_bytes_max": 0}, (12 * GIB, 0), (4 * GIB, 0)),
+        ({"column_cache_bytes_max": 7}, (12 * GIB, 7), (4 * GIB, 7)),
+        ({"memory_bytes_max": 8 * GIB}, (8 * GIB, 2 * GIB), (8 * GIB, 2 * GIB)),
+    ],
+)
 def test_only_the_default_is_divided_among_processes(monkeypatch, given, alone, shared) -> None:
-    monkeypatch.setattr(memory, "usable_memory_bytes", lambda: 4800)
-    settings = {"column_cache_bytes_max": given}
-    assert budget_of(load_settings(NodeSettings, settings)) == alone
-    machine = load_settings(NodeSettings, {**settings, "processes": 3})
-    assert [server.column_cache_bytes_max for server in nodes_of(machine)] == [shared] * 3
+    monkeypatch.setattr(memory, "usable_memory_bytes", lambda: 12 * GIB)
+    assert limits_of(load_settings(NodeSettings, given)) == alone
+    machine = load_settings(NodeSettings, {**given, "processes": 3})
+    assert [limits_of(server) for server in nodes_of(machine)] == [shared] * 3
+
+
+def test_a_total_in_the_wrong_unit_is_refused() -> None:
+    with pytest.raises(SettingError, match="--memory-bytes-max"):
+        load_settings(NodeSettings, {"memory_bytes_max": 2048})
 
 
 def test_a_negative_budget_is_refused() -> None:
@@ -64,11 +89,18 @@ def test_a_negative_budget_is_refused() -> None:
         load_settings(NodeSettings, {"column_cache_bytes_max": -1})
 
 
-@pytest.mark.parametrize(("given", "budget"), [("", "200"), ("0", "0")])
-def test_the_servers_of_a_local_cluster_share_the_default(monkeypatch, given, budget) -> None:
-    monkeypatch.setenv("KOTOBA_COLUMN_CACHE_BYTES_MAX", given)
-    monkeypatch.setattr(memory, "usable_memory_bytes", lambda: 4800)
-    program = "import os; print(os.environ['KOTOBA_COLUMN_CACHE_BYTES_MAX'])"
+@pytest.mark.parametrize(
+    ("name", "given", "budget"),
+    [
+        ("KOTOBA_MEMORY_BYTES_MAX", "", str(2 * GIB)),
+        ("KOTOBA_MEMORY_BYTES_MAX", str(GIB), str(GIB)),
+        ("KOTOBA_COLUMN_CACHE_BYTES_MAX", "0", "0"),
+    ],
+)
+def test_the_servers_of_a_local_cluster_share_the_default(monkeypatch, name, given, budget) -> None:
+    monkeypatch.setenv(name, given)
+    monkeypatch.setattr(memory, "usable_memory_bytes", lambda: 12 * GIB)
+    program = f"import os; print(os.environ[{name!r}])"
     with closing(LocalCluster(3, processes=2)) as cluster:
         node = cluster.nodes["node1"]
         node.command = [sys.executable, "-c", program]

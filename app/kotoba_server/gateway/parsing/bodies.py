@@ -1,19 +1,21 @@
-"""Request body reading and JSON validation, within the size limits and the key's byte limit."""
+"""Request body reading and JSON validation, within the limits of size, rate and memory."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
-from starlette.types import Receive, Scope
+from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.memory import Ceiling, MemoryBudget
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, refuse_very_many_values
-from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
+from kotoba_server.gateway.parsing.parameter_memory import UNCLAIMED_BYTES, Claim, ParameterMemory
 from kotoba_server.gateway.parsing.requests import (
     JSON,
     Headers,
@@ -27,7 +29,15 @@ from kotoba_server.gateway.problems import invalid_body
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import RequestModel
 
-__all__ = ["JSON_ONLY", "OPERATIONS_PER_SLICE", "Bodies", "model_of", "pause_after", "request_of"]
+__all__ = [
+    "JSON_ONLY",
+    "OPERATIONS_PER_SLICE",
+    "Bodies",
+    "model_of",
+    "pause_after",
+    "release_body",
+    "request_of",
+]
 
 M = TypeVar("M", bound=RequestModel)
 
@@ -39,16 +49,21 @@ OPERATIONS_PER_SLICE: Final = 500
 """Parsing this many short operations takes 5 ms."""
 PAUSE_S: Final = 0.01
 """Long enough for several iterations of the event loop, which one response needs."""
+BODY_COPIES: Final = 8
+"""A body other than Cypher takes about so many times its size: as sent, decoded and written."""
+_RESERVATION: Final = "body_memory"
 
 
 class Bodies:
     """Reads the request bodies of one server, and lets large ones be parsed one at a time."""
 
-    def __init__(self, access: Access, limits: LimitConfig) -> None:
+    def __init__(self, access: Access, limits: LimitConfig, memory: MemoryBudget) -> None:
         self._access = access
         self._limits = limits
         self._lock = asyncio.Lock()
-        self.parameter_memory: Final = ParameterMemory(limits.cypher_parameter_bytes_max)
+        self._memory = memory
+        ceiling = Ceiling("cypher_parameter_bytes_max", limits.cypher_parameter_bytes_max)
+        self.parameter_memory: Final = ParameterMemory(memory, ceiling)
 
     def time_slice(self) -> TimeSlice:
         """Return a time slice for one request. All of them share a lock: if many requests ran a
@@ -62,8 +77,11 @@ class Bodies:
         headers: Headers,
         bytes_max: int | None = None,
         setting: str = "body_bytes_max",
+        claim: Claim | None = None,
     ) -> bytes:
         """Read a body of at most ``bytes_max``, and never more than the limit ``setting``.
+
+        Its memory is added to ``claim``, or else is reserved until :func:`release_body`.
 
         While a slow client sends, its key may be revoked or the cluster may get its first key. So
         access is checked again, unless the body arrived together with the headers.
@@ -74,6 +92,13 @@ class Bodies:
         declared = declared_length(headers, bytes_max, name)
         try:
             receive = self._access.receiving(scope, receive, declared)
+            if claim is not None:
+                if declared and declared > UNCLAIMED_BYTES:
+                    await self._memory.admit("parameters", declared)
+                receive = _counted(receive, claim.add)
+            elif not declared or BODY_COPIES * declared > UNCLAIMED_BYTES:
+                await self._memory.admit("bodies", BODY_COPIES * (declared or 0))
+                receive = _counted(receive, self._reserving(scope))
             body = await read_body(receive, bytes_max, name)
             if not scope.get("whole"):
                 self._access.check(scope)
@@ -82,19 +107,24 @@ class Bodies:
             raise
         return body
 
+    def _reserving(self, scope: Scope) -> Callable[[int], None]:
+        held = scope["state"][_RESERVATION] = self._memory.reserve("bodies")
+        return lambda size: held.resize(held.size_bytes + BODY_COPIES * size)
+
     async def json(
         self,
         scope: Scope,
         receive: Receive,
         bytes_max: int | None = None,
         setting: str = "body_bytes_max",
+        claim: Claim | None = None,
     ) -> bytes:
         """Like :meth:`read`, for a route that takes JSON and no query parameters."""
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
         if scope["query_string"]:
             parameters_of(scope["query_string"], NoParameters)
-        return await self.read(scope, receive, headers, bytes_max, setting)
+        return await self.read(scope, receive, headers, bytes_max, setting, claim)
 
     async def request(
         self, scope: Scope, receive: Receive, adapter: TypeAdapter[M], bytes_max: int
@@ -113,6 +143,21 @@ class Bodies:
         if len(body) > PARSED_AT_ONCE_BYTES_MAX:
             async with self._lock:
                 await asyncio.sleep(PAUSE_S)
+
+
+def _counted(receive: Receive, count: Callable[[int], None]) -> Receive:
+    async def receive_and_count() -> Message:
+        message = await receive()
+        count(len(message.get("body", b"")))
+        return message
+
+    return receive_and_count
+
+
+def release_body(scope: Scope) -> None:
+    """Return the memory of an answered request's body to the budget."""
+    if (reservation := scope["state"].pop(_RESERVATION, None)) is not None:
+        reservation.release()
 
 
 async def pause_after(body: bytes) -> None:

@@ -7,7 +7,7 @@ from operator import contains
 from typing import Any, Final
 
 import msgspec
-from starlette.types import Message, Receive, Scope
+from starlette.types import Receive, Scope
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
@@ -38,13 +38,7 @@ async def read_cypher_request(
     bodies: Bodies, scope: Scope, receive: Receive, claim: Claim
 ) -> tuple[CypherRequest, dict[str, Datum]]:
     """Return the request and its parameters, whose memory is added to ``claim``."""
-
-    async def receive_and_claim() -> Message:
-        message = await receive()
-        claim.add(len(message.get("body", b"")))
-        return message
-
-    body = await bodies.json(scope, receive_and_claim, setting="cypher_body_bytes_max")
+    body = await bodies.json(scope, receive, setting="cypher_body_bytes_max", claim=claim)
     time_slice = bodies.time_slice()
     if len(body) <= PARSED_AT_ONCE_BYTES_MAX:
         request = _parsed(body)

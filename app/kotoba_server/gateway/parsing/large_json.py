@@ -9,7 +9,6 @@ entered, and cut in the same way.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from itertools import chain
 from typing import Any, Final
 
@@ -19,6 +18,7 @@ import numpy as np
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
 from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, without_escapes
+from kotoba_server.gateway.parsing.parameter_memory import AddMemory, TextSize
 from kotoba_server.gateway.problems import invalid
 
 __all__ = ["parse_object"]
@@ -28,6 +28,7 @@ WINDOW_BYTES: Final = 128 << 10
 _DEPTH_MAX: Final = 128
 """Bounds the recursion. Callers have lower limits, with errors that name the value."""
 _ITEM_BYTES: Final = 32
+_ESCAPE_BYTES: Final = len(r"\u0000")
 
 _BRACKETS: Final = {b"[": b"]", b"{": b"}"}
 _IS_STRUCTURAL: Final = bytes(byte in b'"[]{},:' for byte in range(256))
@@ -36,12 +37,11 @@ _TEXT: Final = re.compile(rb"[^ \t\r\n]")
 _LITERAL: Final = re.compile(rb"[\w.+-]{1,1024}")
 
 
-async def parse_object(
-    body: bytes, time_slice: TimeSlice, claim: Callable[[int], None]
-) -> dict[str, Any]:
+async def parse_object(body: bytes, time_slice: TimeSlice, claim: AddMemory) -> dict[str, Any]:
     """Parse a JSON object. Raises InvalidRequest, also for a duplicate key.
 
-    ``claim`` is called with the memory that each run has taken, and may raise.
+    ``claim`` is called with the memory that each run has taken, or that a long string is about to
+    take. It may raise.
     """
     parser = _Parser(body, time_slice, claim)
     if await parser.peek() != b"{":
@@ -53,7 +53,7 @@ async def parse_object(
 
 
 class _Parser:
-    def __init__(self, body: bytes, time_slice: TimeSlice, claim: Callable[[int], None]) -> None:
+    def __init__(self, body: bytes, time_slice: TimeSlice, claim: AddMemory) -> None:
         self._body = body
         self._at = 0
         self._time_slice = time_slice
@@ -76,14 +76,16 @@ class _Parser:
         first = await self.peek()
         if first in _BRACKETS:
             return await self._container(first, depth + 1)
+        text = TextSize()
         if first == b'"':
-            end = await self._string_end()
+            end = await self._string_end(text)
+            self._claim(text.size_bytes, text.scratch_bytes)
         elif literal := _LITERAL.match(self._body, self._at):
             end = literal.end()
         else:
             raise self.malformed("expected a value")
         scalar = self._decode(memoryview(self._body)[self._at : end])
-        self._claim(scalar.__sizeof__())
+        self._claim(scalar.__sizeof__() - text.size_bytes)
         self._at = end
         return scalar
 
@@ -135,11 +137,16 @@ class _Parser:
         self._at += 1
         return found
 
-    async def _string_end(self) -> int:
+    async def _string_end(self, text: TextSize) -> int:
+        """Return the end of the string that starts here, and measure it in ``text``."""
         at = self._at + 1
         while window := without_escapes(self._body[at : at + WINDOW_BYTES]):
             if (quote := window.find(b'"')) >= 0:
+                text.add_json(window[:quote])
                 return at + quote + 1
+            # An escape that the window cuts is left to the next, so that it is measured whole.
+            cut = window.find(b"\\", max(1, len(window) - _ESCAPE_BYTES))
+            text.add_json(window := window[:cut] if cut > 0 else window)
             at += len(window) + window.endswith(b"\\")
             await self._time_slice.yield_now()
         raise self.malformed("a string does not end")

@@ -1,63 +1,122 @@
-"""Memory budget for Cypher requests: their bytes on the wire and their decoded parameters.
+"""Memory accounting of Cypher requests: their bytes on the wire and their decoded parameters.
 
 A request claims memory as it arrives and as it is decoded, and holds it until its statement ends.
-It never waits for memory, because requests that each hold a part would wait for each other.
 """
 
 from __future__ import annotations
 
+import re
 from copy import copy
-from typing import Final
+from typing import Final, NamedTuple, Protocol
 
-from cluster_core.errors import Overloaded, TooLarge
+from cluster_core.common.memory import Ceiling, MemoryBudget, Reservation
+from cluster_core.errors import TooLarge
 
-__all__ = ["SPLIT_ADVICE", "Claim", "ParameterMemory"]
+__all__ = ["SPLIT_ADVICE", "UNCLAIMED_BYTES", "AddMemory", "Claim", "ParameterMemory", "TextSize"]
 
-UNCLAIMED_BYTES: Final = 1 << 20
-"""A request up to this size is outside the budget, so that large ones cannot crowd it out."""
+UNCLAIMED_BYTES: Final = 64 << 10
+"""A request up to this size is outside the budget."""
 SPLIT_ADVICE: Final = "Send the rows in several statements"
-_SETTING: Final = "cypher_parameter_bytes_max"
+
+_WIDTHS: Final = bytes([1] * 0x80 + [0] * 0x40 + [1] * 4 + [2] * 0x2C + [4] * 0x10)
+"""By the first byte of a character in UTF-8: its bytes in a ``str``. 0 for a continuation byte."""
+_ESCAPED_WIDTHS: Final = ((4, re.compile(rb"\\u[dD][89abAB]")), (2, re.compile(rb"\\u(?!00)")))
 
 
-class ParameterMemory:
-    """The budget that HTTP and Bolt share on one server."""
+class ParameterMemory(NamedTuple):
+    """The share of a server's memory that HTTP and Bolt use for parameters."""
 
-    def __init__(self, bytes_max: int) -> None:
-        self.bytes_max: Final = bytes_max
-        self.claimed_bytes = 0
+    budget: MemoryBudget
+    ceiling: Ceiling
+
+
+class AddMemory(Protocol):
+    """:meth:`Claim.add`, as a decoder takes it."""
+
+    def __call__(self, size: int, scratch: int = 0, /) -> None: ...
 
 
 class Claim:
     """The memory of one request."""
 
-    __slots__ = ("_claimed", "_memory", "_size")
+    __slots__ = ("_memory", "_reservation", "_size")
 
     def __init__(self, memory: ParameterMemory) -> None:
         self._memory = memory
-        self._size = self._claimed = 0
+        self._size = 0
+        self._reservation: Reservation | None = None
 
-    def add(self, size: int) -> None:
+    def add(self, size: int, scratch: int = 0, /) -> None:
+        """``scratch`` more bytes are needed only in this turn, and are exempt from the ceiling."""
         self.resize(self._size + size)
+        if scratch > UNCLAIMED_BYTES:
+            self._memory.budget.reserve("parameters", scratch).release()
 
     def resize(self, size: int) -> None:
         """Raises TooLarge if ``size`` can never fit, and Overloaded if it does not fit now."""
-        memory, limit = self._memory, self._memory.bytes_max
-        if size > limit:
-            detail = f"The request needs more than {limit} bytes of memory. {SPLIT_ADVICE}"
-            raise TooLarge.beyond(_SETTING, limit, detail)
-        claimed = size if size > UNCLAIMED_BYTES else 0
-        total = memory.claimed_bytes - self._claimed + claimed
-        if total > limit:
-            detail = f"Other large requests use this server's memory for parameters ({_SETTING})"
-            raise Overloaded(f"{detail}. Try again", limit=limit, name=_SETTING)
-        memory.claimed_bytes, self._size, self._claimed = total, size, claimed
+        if size > UNCLAIMED_BYTES:
+            budget, ceiling = self._memory
+            if size > (limit := ceiling.bytes_max):
+                detail = f"The request needs more than {limit} bytes of memory. {SPLIT_ADVICE}"
+                raise TooLarge.beyond(ceiling.name, limit, detail)
+            if self._reservation is None:
+                self._reservation = budget.reserve("parameters", ceiling=ceiling)
+            self._reservation.resize(size)
+        elif self._reservation is not None:
+            self._reservation.release()
+        self._size = size
 
     def hand_over(self) -> Claim:
         """Move everything to a new claim, and return that."""
         other = copy(self)
-        self._size = self._claimed = 0
+        self._size, self._reservation = 0, None
         return other
 
     def close(self) -> None:
         """Release everything. The claim may be used again."""
         self.resize(0)
+
+
+class TextSize:
+    """Predicts the memory of a long string from pieces of its encoding, before it is decoded.
+
+    CPython stores all characters at the width of the widest, so one emoji quadruples a string.
+    """
+
+    def __init__(self) -> None:
+        self._characters = 0
+        self._width = 1
+        self._is_ascii = True
+        self._encoded_bytes = 0
+        self._has_escapes = False
+
+    @property
+    def size_bytes(self) -> int:
+        return self._characters * self._width
+
+    @property
+    def scratch_bytes(self) -> int:
+        """The decoder's copies: one without escapes, and one from before it had to widen."""
+        narrower = 0 if self._is_ascii else self._characters * max(1, self._width // 2)
+        return narrower + self._encoded_bytes * self._has_escapes
+
+    def add_utf8(self, piece: bytes) -> None:
+        self._encoded_bytes += len(piece)
+        self._characters += len(piece)
+        if not piece.isascii():
+            widths = piece.translate(_WIDTHS)
+            self._characters -= widths.count(0)
+            self._widen(4 if 4 in widths else 2 if 2 in widths else 1)
+
+    def add_json(self, piece: bytes) -> None:
+        """``piece`` is part of a JSON string, with escaped backslashes overwritten."""
+        self.add_utf8(piece)
+        if b"\\" in piece:
+            self._has_escapes = True
+            escapes = piece.count(b"\\u")
+            self._characters -= piece.count(b"\\") + 4 * escapes
+            if escapes:
+                self._widen(next((it for it, sign in _ESCAPED_WIDTHS if sign.search(piece)), 1))
+
+    def _widen(self, width: int) -> None:
+        self._width, self._is_ascii = max(self._width, width), False

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Mapping
+from io import BytesIO
 from typing import Any, Final, TypeVar
 from urllib.parse import parse_qsl
 
@@ -122,17 +123,16 @@ async def read_body(receive: Any, bytes_max: int, name: str | None = None) -> by
 
 
 async def _read_rest(receive: Any, first: bytes, bytes_max: int) -> bytes:
-    chunks, size = [first], len(first)
-    while size <= bytes_max:
+    body = BytesIO()  # it hands over its buffer, where joining the chunks would double the memory
+    body.write(first)
+    while body.tell() <= bytes_max:
         message = await receive()
         if message["type"] != "http.request":
             raise ClientGone
-        chunk = message.get("body", b"")
-        chunks.append(chunk)
-        size += len(chunk)
+        body.write(message.get("body", b""))
         if not message.get("more_body"):
             break
-    return b"".join(chunks)
+    return body.getvalue()
 
 
 async def while_connected(

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import cached_property
-from weakref import WeakSet
 
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.config import LimitConfig
@@ -24,7 +23,6 @@ from cluster_core.coordinator.statements.execution.speculation import SCANNED_MA
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.statements.writes.cid_assignment import Origin
-from cluster_core.coordinator.statements.writes.write_memory import MemoryAccount
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.csv_input.files import CsvFiles
 from cluster_core.cypher.governor import ResourceGovernor
@@ -50,9 +48,7 @@ class StatementContext:
     csv_files: CsvFiles
     deployment: Deployment
     searches: SearchIndexes
-    governor: ResourceGovernor = field(default_factory=ResourceGovernor)
-    accounts: WeakSet[MemoryAccount] = field(default_factory=WeakSet)
-    """The memory accounts of the large write transactions."""
+    governor: ResourceGovernor
 
     def snapshot_reader(
         self,

@@ -131,7 +131,8 @@ class SnapshotStore:
     def _attach(self, snapshot_reader: SnapshotReader) -> None:
         limits, writes = self._context.limits, snapshot_reader.read_tracker is not None
         self.snapshot_reader = snapshot_reader
-        self.account = MemoryAccount(self._context.accounts, limits.transaction_memory_bytes_max)
+        memory = self._context.governor.memory
+        self.account = MemoryAccount(memory, limits.transaction_memory_bytes_max)
         self._elements = Elements(snapshot_reader, limits, self.account, kept=writes)
         self.changes = WriteBuffer(
             self._elements, limits, self._context.router.cluster_version, allowed=writes

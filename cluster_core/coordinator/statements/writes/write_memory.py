@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import Final
-from weakref import WeakSet
 
 from cluster_core.common.large_heaps import PostponedCollection, free_gradually
+from cluster_core.common.memory import SETTING, Ceiling, MemoryBudget, Reservation
 from cluster_core.coordinator.statements.writes.size_advice import too_large
-from cluster_core.errors import Overloaded
+from cluster_core.errors import Overloaded, TooLarge
 
 __all__ = ["CHANGE_BYTES", "ELEMENT_BYTES", "MemoryAccount"]
 
@@ -20,8 +20,10 @@ INCLUDED_BYTES: Final = 256
 """The size of a block that :data:`CHANGE_BYTES` includes."""
 COMMIT_COPIES: Final = 5
 """Copies of written data during a commit: block, write set, intent, log entry and write batch."""
-STEP_BYTES: Final = 8 << 20
-"""Accounts are compared with the budget in steps of this size. Smaller ones are always admitted."""
+STEP_BYTES: Final = 256 << 10
+"""Accounts reserve their memory in steps of this size. The first step needs no reservation."""
+SMALL_STEPS: Final = 32
+"""Large transactions cannot crowd out one of up to so many steps."""
 LARGE_BYTES: Final = 64 << 20
 """The objects of a larger transaction are too many to free, or to traverse, in one turn."""
 
@@ -29,11 +31,12 @@ _NAME: Final = "transaction_memory_bytes_max"
 
 
 class MemoryAccount:
-    """One transaction's estimated memory. A server's ``accounts`` share ``bytes_max``."""
+    """One transaction's estimated memory. A server's large ones share ``bytes_max``."""
 
-    def __init__(self, accounts: WeakSet[MemoryAccount], bytes_max: int) -> None:
+    def __init__(self, memory: MemoryBudget, bytes_max: int) -> None:
         self.used_bytes = 0
-        self._accounts = accounts
+        self._memory = memory
+        self._reservation: Reservation | None = None
         self._bytes_max = bytes_max
         self._admitted_bytes = min(STEP_BYTES, bytes_max)
         self._written_bytes = 0
@@ -58,11 +61,17 @@ class MemoryAccount:
         most = self._bytes_max
         if self.used_bytes > most:
             raise too_large(_NAME, most, "needs more than {:,} bytes of memory")
-        self._accounts.add(self)
-        if sum(one.used_bytes for one in self._accounts) > most:
-            self._accounts.discard(self)  # at once, so that the others can finish
-            detail = f"the write transactions on this server together use {_NAME}; try again"
-            raise Overloaded(detail, limit=most, name=_NAME)
+        if self._reservation is None:
+            ceiling = Ceiling(_NAME, most, SMALL_STEPS * STEP_BYTES)
+            self._reservation = self._memory.reserve("transactions", ceiling=ceiling)
+        try:
+            self._reservation.resize(self.used_bytes)
+        except Overloaded:
+            self._reservation.release()  # at once, so that the others can finish
+            raise
+        except TooLarge as error:
+            what = "needs more memory than a server with {:,} bytes has for it"
+            raise too_large(SETTING, error.extra["limit"], what) from None
         self._admitted_bytes = min(self.used_bytes + STEP_BYTES, most)
         if self.used_bytes > LARGE_BYTES and self._postponed is None:
             self._postponed = PostponedCollection()
@@ -75,7 +84,8 @@ class MemoryAccount:
 
     def close(self) -> None:
         """Return the memory to the budget. Dropping the account does the same."""
-        self._accounts.discard(self)
+        if self._reservation is not None:
+            self._reservation.release()
         if self._postponed is not None:
             free_gradually(self._owned, self._postponed)
         self._owned, self._postponed = [], None

@@ -32,7 +32,7 @@ def without_duplicates(pairs):
 
 
 def parsed(body):
-    return large_json.parse_object(body, TimeSlice(1), lambda size: None)
+    return large_json.parse_object(body, TimeSlice(1), lambda *sizes: None)
 
 
 @pytest.mark.parametrize("window", [1, 2, 7, 30, 200])

@@ -134,7 +134,7 @@ async def test_older_servers_get_no_large_transaction(monkeypatch):
 
 
 async def test_transactions_share_the_memory_budget_until_they_end(monkeypatch):
-    monkeypatch.setattr(write_memory, "STEP_BYTES", 1_000)
+    monkeypatch.setattr(write_memory, "STEP_BYTES", 30)
     async with started(transaction_memory_bytes_max=100 * write_memory.CHANGE_BYTES) as cluster:
         first = cluster.begin_cypher()
         await first.run(STAR)

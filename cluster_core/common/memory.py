@@ -1,0 +1,303 @@
+"""Memory budget: one total for everything that a server holds in memory.
+
+A fixed part of the total is set aside for the process and its store. It includes replication, which
+therefore never asks for memory and is never refused. The rest is held in reservations:
+
+- A *cache* takes what is free, and shrinks when anything else needs the memory.
+- *Work* (a request, statement or transaction) reserves as it grows, and is refused if the caches
+  cannot make room. It waits only while it holds nothing, so no two wait for each other.
+- Search indexes take memory from caches as work does, but keep it.
+
+Caches and large work leave a margin free, so that they cannot crowd out small work.
+
+Reservations are estimates, and miss some things, such as the intents of transactions that other
+servers coordinate. Where the process can measure its memory, that limits large work as well.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import weakref
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, Literal, NamedTuple, Protocol, get_args
+
+from cluster_core.common.metrics import MemoryMetrics
+from cluster_core.errors import Overloaded, TooLarge
+
+__all__ = [
+    "SETTING",
+    "SMALL_BYTES",
+    "Ceiling",
+    "MemoryBudget",
+    "Reservation",
+    "Share",
+]
+
+log = logging.getLogger("kotoba.memory")
+
+_CacheShare = Literal["record_cache", "column_cache", "search_history"]
+_WorkShare = Literal[
+    "search_indexes", "bodies", "parameters", "queries", "statements", "transactions"
+]
+Share = Literal["process", "store", "search_saves", _CacheShare, _WorkShare]
+
+SETTING: Final = "memory_bytes_max"
+SMALL_BYTES: Final = 1 << 20
+"""Work up to this size may use the margin."""
+PATIENCE_S: Final = 1.0
+"""How long new work waits for memory."""
+_POLL_S: Final = 0.05
+_TRIM_INTERVAL_S: Final = 0.5
+_WARNING_INTERVAL_S: Final = 60.0
+_UNLIMITED: Final = 1 << 62
+_INTERPRETER_BYTES: Final = 192 << 20
+"""Python and its libraries, with the small caches of log entries, plans and responses."""
+_SLACK_BYTES_MAX: Final = 1 << 30
+_BLOCK_CACHE_BYTES_MAX: Final = 128 << 20
+_WRITE_BUFFER_BYTES_MAX: Final = 64 << 20
+_WRITE_BUFFERS: Final = 8
+"""Four each for the log and the data."""
+
+
+class Ceiling(NamedTuple):
+    """The setting that limits a share. Reservations up to ``small_bytes`` are exempt from it."""
+
+    name: str
+    bytes_max: int
+    small_bytes: int = SMALL_BYTES
+
+
+class Process(Protocol):
+    """The memory of the server's process, as the operating system sees it."""
+
+    def resident_bytes(self) -> int: ...
+
+    def trim(self) -> None:
+        """Return freed memory to the operating system."""
+
+
+class Reservation:
+    """The memory of one cache or piece of work. Dropping the reservation releases it."""
+
+    __slots__ = ("__weakref__", "_budget", "ceiling", "share", "shrink", "size_bytes", "task")
+
+    def __init__(self, budget: MemoryBudget, share: Share, ceiling: Ceiling | None = None) -> None:
+        self.size_bytes = 0
+        self.share: Final = share
+        self.ceiling: Final = ceiling
+        self.shrink: Callable[[int], None] = lambda _size_bytes: None
+        self.task: weakref.ref[asyncio.Task[object]] | None = None
+        """The reservations of one task belong to one request, and must fit together."""
+        self._budget = budget
+
+    def __del__(self) -> None:
+        self.release()
+
+    @property
+    def room_bytes(self) -> int:
+        """The size that a cache may have now."""
+        return max(0, self.size_bytes + self._budget.free_bytes)
+
+    def resize(self, size_bytes: int) -> None:
+        """Raises TooLarge if the size can never fit, and Overloaded if it does not fit now."""
+        if size_bytes > self.size_bytes:
+            self._budget.make_room(self, size_bytes)
+        self.record(size_bytes)
+
+    def record(self, size_bytes: int) -> None:
+        """Set the size to that of memory which is in use already. This is never refused."""
+        more, self.size_bytes = size_bytes - self.size_bytes, size_bytes
+        self._budget.used_bytes[self.share] += more
+        self._budget.free_bytes -= more
+
+    def release(self) -> None:
+        """Return the memory. The reservation may be used again."""
+        self.record(0)
+
+
+class MemoryBudget:
+    """The memory of one server. Without ``total_bytes``, only the ceilings limit it."""
+
+    def __init__(self, total_bytes: int | None = None) -> None:
+        self.total_bytes: Final = total_bytes
+        total = _UNLIMITED if total_bytes is None else total_bytes
+        self.block_cache_bytes: Final = min(total // 32, _BLOCK_CACHE_BYTES_MAX)
+        self.write_buffer_bytes: Final = min(total // 64, _WRITE_BUFFER_BYTES_MAX)
+        self._slack_bytes = min(total // 8, _SLACK_BYTES_MAX)
+        """For replication, and for errors of the estimates."""
+        self.used_bytes: Final[dict[Share, int]] = dict.fromkeys(get_args(Share), 0)
+        self.used_bytes["process"] = min(_INTERPRETER_BYTES + self._slack_bytes, total // 2)
+        self.used_bytes["store"] = self.block_cache_bytes + _WRITE_BUFFERS * self.write_buffer_bytes
+        shared = total - sum(self.used_bytes.values())
+        self._margin_bytes = min(shared, _SLACK_BYTES_MAX) // 16
+        self.capacity_bytes: Final = shared - self._margin_bytes
+        """What caches, search indexes and large work may hold together."""
+        self.free_bytes = self.capacity_bytes
+        """The rest of the capacity. It is negative while small work uses the margin."""
+        self.process: Process | None = None
+        """Set only by a program that runs nothing but this server."""
+        self._next_trim = 0.0
+        self._caches: weakref.WeakSet[Reservation] = weakref.WeakSet()
+        self._large: weakref.WeakSet[Reservation] = weakref.WeakSet()
+        self._refusals: dict[Share, int] = dict.fromkeys(get_args(_WorkShare), 0)
+        self._evicted_bytes: dict[Share, int] = dict.fromkeys(get_args(_CacheShare), 0)
+        self._quiet_until: dict[Share, float] = {}
+
+    @property
+    def attainable_bytes(self) -> int:
+        """What one cache or request could have once all other work has ended."""
+        return self.capacity_bytes - self.used_bytes["search_indexes"]
+
+    def metrics(self) -> MemoryMetrics:
+        return MemoryMetrics(
+            self.total_bytes,
+            tuple(self.used_bytes.items()),
+            tuple(self._refusals.items()),
+            tuple(self._evicted_bytes.items()),
+        )
+
+    def reserve(
+        self, share: Share, size_bytes: int = 0, ceiling: Ceiling | None = None
+    ) -> Reservation:
+        """Return a reservation for work. Raises like :meth:`Reservation.resize`."""
+        reservation = Reservation(self, share, ceiling)
+        reservation.resize(size_bytes)
+        return reservation
+
+    def register(self, share: _CacheShare, shrink: Callable[[int], None]) -> Reservation:
+        """Return the reservation of a cache, which records its size there.
+
+        ``shrink`` must bring the cache down to the given size, as far as it can at once.
+        """
+        reservation = Reservation(self, share)
+        reservation.shrink = shrink
+        self._caches.add(reservation)
+        return reservation
+
+    async def admit(self, share: Share, size_bytes: int, patience_s: float = PATIENCE_S) -> None:
+        """Wait until ``size_bytes`` are free, without reserving them. Raises like :meth:`reserve`.
+
+        It yields only if they are not free at once.
+        """
+        probe = Reservation(self, share)
+        for _ in range(round(patience_s / _POLL_S)):
+            if self._find_room(probe, size_bytes):
+                return
+            await asyncio.sleep(_POLL_S)
+        self.make_room(probe, size_bytes)
+
+    def make_room(self, reservation: Reservation, size_bytes: int) -> None:
+        """Shrink caches until ``reservation`` can grow to ``size_bytes``, or refuse that."""
+        share, ceiling = reservation.share, reservation.ceiling
+        if ceiling is not None and size_bytes > ceiling.small_bytes:
+            peers = (other for other in self._others(reservation) if other.ceiling == ceiling)
+            if size_bytes + sum(peer.size_bytes for peer in peers) > ceiling.bytes_max:
+                detail = f"The {share} on this server use all their memory ({ceiling.name})"
+                self._refuse(share, detail)
+                raise Overloaded(f"{detail}. Try again", limit=ceiling.bytes_max, name=ceiling.name)
+        if not self._find_room(reservation, size_bytes):
+            detail = f"This server has no memory left for {_words(share)} ({SETTING})"
+            self._refuse(share, detail)
+            detail = f"{detail}: {self._usage()}. Try again"
+            raise Overloaded(detail, limit=self.total_bytes, name=SETTING)
+
+    def settle(self) -> None:
+        """Shrink the caches if recorded sizes exceed the capacity."""
+        self._shrink_caches(-self.free_bytes)
+
+    def _find_room(self, reservation: Reservation, size_bytes: int) -> bool:
+        """Return True if there is room now. Raises TooLarge if there never will be."""
+        more = size_bytes - reservation.size_bytes
+        missing = more - self.free_bytes
+        if size_bytes <= _small_bytes(reservation):
+            self._shrink_caches(missing - self._margin_bytes)
+            return more <= self.free_bytes + self._margin_bytes
+        task = reservation.task = _current_task()
+        others = self._others(reservation)
+        own = [other for other in others if task is not None and other.task == task]
+        if size_bytes + sum(other.size_bytes for other in own) > self.attainable_bytes:
+            raise self._too_large(reservation.share)
+        excess = self._excess_bytes(more, size_bytes + sum(other.size_bytes for other in others))
+        required = wanted = max(missing, excess)
+        if len(own) == len(others):  # waiting for other work would not help this request
+            required = max(missing - self._margin_bytes, excess - self._slack_bytes * 3 // 4)
+        if required > sum(cache.size_bytes for cache in self._caches):
+            return False
+        self._large.add(reservation)
+        return self._shrink_caches(wanted) >= required
+
+    def _excess_bytes(self, more_bytes: int, work_bytes: int) -> int:
+        """Return how far the process would reach into the slack with ``more_bytes``.
+
+        The allocator keeps freed memory resident. It is made to return that if the process would
+        get so far once all work had allocated the ``work_bytes`` that it has reserved.
+        """
+        if self.process is None or self.total_bytes is None:
+            return -_UNLIMITED
+        limit, resident = self.total_bytes - self._slack_bytes, self.process.resident_bytes()
+        if resident + work_bytes > limit:
+            now = asyncio.get_running_loop().time()
+            if now >= self._next_trim or more_bytes > self._slack_bytes // 8:
+                self.process.trim()
+                self._next_trim, resident = now + _TRIM_INTERVAL_S, self.process.resident_bytes()
+        return resident + more_bytes - limit
+
+    def _others(self, reservation: Reservation) -> list[Reservation]:
+        """Return all other large work."""
+        others = (other for other in self._large if other is not reservation)
+        return [other for other in others if other.size_bytes > _small_bytes(other)]
+
+    def _shrink_caches(self, wanted_bytes: int) -> int:
+        """Return the bytes freed. The smallest cache goes first, as the quickest to refill."""
+        if wanted_bytes <= 0:
+            return 0
+        freed = 0
+        for cache in sorted(self._caches, key=lambda cache: (cache.size_bytes, cache.share)):
+            if freed < wanted_bytes and (before := cache.size_bytes):
+                cache.shrink(max(0, before - (wanted_bytes - freed)))
+                if (evicted := before - cache.size_bytes) > 0:
+                    freed += evicted
+                    self._evicted_bytes[cache.share] += evicted
+                    self._warn(cache.share, f"The {_words(cache.share)} gave up memory ({SETTING})")
+        return freed
+
+    def _too_large(self, share: Share) -> TooLarge:
+        assert self.total_bytes is not None
+        detail = (
+            f"The request needs more than the {max(0, self.attainable_bytes) >> 20:,} MiB that "
+            f"this server's memory has left for {_words(share)} when nothing else runs"
+        )
+        self._refuse(share, f"{detail} ({SETTING})")
+        return TooLarge.beyond(SETTING, self.total_bytes, f"{detail}. Split it into smaller ones")
+
+    def _refuse(self, share: Share, detail: str) -> None:
+        self._refusals[share] += 1
+        self._warn(share, detail)
+
+    def _warn(self, share: Share, message: str) -> None:
+        now = asyncio.get_running_loop().time()
+        if now >= self._quiet_until.get(share, now):
+            self._quiet_until[share] = now + _WARNING_INTERVAL_S
+            log.warning("%s: %s", message, self._usage())
+
+    def _usage(self) -> str:
+        largest = sorted(self.used_bytes.items(), key=lambda item: -item[1])
+        shown = (f"{_words(share)} {size >> 20:,} MiB" for share, size in largest if size >> 20)
+        return ", ".join(shown)
+
+
+def _small_bytes(reservation: Reservation) -> int:
+    return SMALL_BYTES if reservation.ceiling is None else reservation.ceiling.small_bytes
+
+
+def _current_task() -> weakref.ref[asyncio.Task[object]] | None:
+    with suppress(RuntimeError):  # no event loop is running
+        if (task := asyncio.current_task()) is not None:
+            return weakref.ref(task)
+    return None
+
+
+def _words(share: Share) -> str:
+    return "request bodies" if share == "bodies" else share.replace("_", " ")

@@ -1,0 +1,83 @@
+"""Memory accounting of a server's search indexes.
+
+A search cannot do without its index, so a current index keeps its memory, and grows at the expense
+of caches. The indexes of old snapshots are a cache.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from cluster_core.common.memory import SETTING, SMALL_BYTES, MemoryBudget, Reservation
+from cluster_core.errors import TooLarge
+
+__all__ = ["SearchMemory"]
+
+BUILD_PATIENCE_S: Final = 30.0
+"""How long a build waits for memory that work holds, before it gives up what it has read."""
+_SAVED_ROWS: Final = 4_096
+"""A save encodes up to so many rows at a time, and copies the result once."""
+
+
+class SearchMemory:
+    """``used_bytes`` returns the size of all indexes, with or without those of old snapshots."""
+
+    def __init__(
+        self,
+        budget: MemoryBudget,
+        bytes_max: int,
+        used_bytes: Callable[[bool], int],
+        drop_historic: Callable[[], None],
+    ) -> None:
+        self._budget = budget
+        self._bytes_max = bytes_max
+        self._used_bytes = used_bytes
+        self._drop_historic = drop_historic
+        self._current = budget.reserve("search_indexes")
+        self._historic = budget.register("search_history", self._shrink)
+
+    def has_room(self, more_bytes: int = 0, *, for_historic: bool = False) -> bool:
+        """The indexes of old snapshots only get the memory that the current ones leave."""
+        limit = min(self._bytes_max, self._budget.capacity_bytes)
+        return self._used_bytes(for_historic) + more_bytes <= limit
+
+    def too_large(self, detail: str) -> TooLarge:
+        """Return the error that names the lower of the two limits."""
+        if self._budget.total_bytes is None or self._bytes_max <= self._budget.capacity_bytes:
+            return TooLarge.beyond("search_index_bytes_max", self._bytes_max, detail)
+        return TooLarge.beyond(SETTING, self._budget.total_bytes, detail)
+
+    def record(self) -> int:
+        """Report the size of the indexes to the budget, and return it."""
+        self._measure()
+        self._budget.settle()
+        return self._current.size_bytes + self._historic.size_bytes
+
+    async def admit_changes(self, size_bytes: int) -> None:
+        """Wait until the indexes can grow. Raises Overloaded while work holds the memory."""
+        await self._budget.admit("search_indexes", size_bytes)
+
+    async def admit_page(self, size_bytes: int) -> None:
+        """Like :meth:`admit_changes`, for a build, which is large work however small its pages."""
+        await self._budget.admit("search_indexes", size_bytes + SMALL_BYTES, BUILD_PATIENCE_S)
+
+    def reserve_save(self, size_bytes: int, rows: int) -> Reservation | None:
+        """Reserve the copies that saving an index makes, if the memory is free.
+
+        A saved copy only shortens the next start, so it is not worth evicting a cache.
+        """
+        copies = 2 * size_bytes * _SAVED_ROWS // max(rows, _SAVED_ROWS)
+        if copies > max(self._budget.free_bytes, SMALL_BYTES):
+            return None
+        reservation = self._budget.reserve("search_saves")
+        reservation.record(copies)
+        return reservation
+
+    def _measure(self) -> None:
+        self._current.record(self._used_bytes(False))
+        self._historic.record(self._used_bytes(True) - self._current.size_bytes)
+
+    def _shrink(self, _size_bytes: int) -> None:
+        self._drop_historic()
+        self._measure()
