@@ -17,6 +17,7 @@ __all__ = ["PREREQUISITES", "WAIVED", "missing", "require", "waived"]
 
 PREREQUISITES: Final = {
     "actionlint": "actionlint, which checks the workflow file",
+    "cgroup": "the right to create a memory cgroup inside its own",
     "chromium": "Chromium",
     "docker": "a Docker engine with Compose",
     "fish": "the fish shell",

@@ -49,4 +49,4 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
       - run: .ci/${{ matrix.script }}
         env:
-          WAIVE: docker # the job's container has no engine
+          WAIVE: docker,cgroup # the job's container has no engine, and cannot create cgroups
