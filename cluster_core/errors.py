@@ -25,7 +25,8 @@
     │   ├── NotLeader             307  ask the leader
     │   ├── NoLeader              503
     │   ├── Unavailable           503  no quorum, or not (yet) a member
-    │   │   └── ClockCeiling      503  the clock waits for its ceiling to be durable
+    │   │   ├── ClockCeiling      503  the clock waits for its ceiling to be durable
+    │   │   └── CutOff            503  this server reaches no majority
     │   ├── Overloaded            503  a limit is reached
     │   ├── Conflict              409  aborted by a conflict with another transaction
     │   ├── StorageFull           507
@@ -56,6 +57,7 @@ __all__ = [
     "CannotListen",
     "Conflict",
     "ConstraintViolated",
+    "CutOff",
     "DependencyFailed",
     "HasEdges",
     "HeadersTooLarge",
@@ -248,6 +250,10 @@ class Unavailable(RetryError):
 
 class ClockCeiling(Unavailable):
     """The clock cannot issue a timestamp above ``ceiling`` until a higher one is durable."""
+
+
+class CutOff(Unavailable):
+    """This server reaches no majority, so waiting or retrying here is in vain."""
 
 
 class Overloaded(RetryError):

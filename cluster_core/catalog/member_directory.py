@@ -150,13 +150,12 @@ class MemberDirectory:
         """Return the client addresses of all members."""
         return [self.address_of(member.node_id) for member in self.members]
 
-    def bolt_addresses(self) -> list[str]:
-        """Return the Bolt addresses of the active members that this server can reach."""
+    def bolt_addresses(self, among: Collection[NodeId]) -> list[str]:
+        """Return the Bolt addresses of the active members ``among`` those servers."""
         places = (
             self.place_of(member.node_id)
             for member in self.members
-            if member.state == "active"
-            and (member.node_id == self.own or member.node_id in self._heard)
+            if member.state == "active" and member.node_id in among
         )
         return [place.bolt_address for place in places if place.bolt_address is not None]
 

@@ -72,7 +72,8 @@ class CypherApi(FacadeBase):
             lambda node: node.statements.prepare(statement, parameters, integer_ids=integer_ids),
         )
         if prepared.program.access == "schema":  # report an outage before the long timeout
-            await self.node.router.find_leader(META_GROUP, min(deadline, self._deadline(None)))
+            soon = min(deadline, self._deadline(None))
+            await self.node.router.leader_for_client(META_GROUP, soon)
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
         def run(node: Server) -> Awaitable[CypherResult]:

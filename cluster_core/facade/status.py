@@ -75,7 +75,7 @@ class StatusApi(FacadeBase):
             delays=node.host.delays,
             failures=node.writes.failures,
             leader_changes=node.events.leader_changes,
-            peers_connected=len(node.peers_up),
+            peers_connected=len(node.relay.direct),
             replicas_diverged=sum(map(len, node.comparison.distrusted().values())),
             clock_ahead_ms=node.clocks.measured_ms,
             subscribers=node.bus.subscribers,

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Literal
 
+from cluster_core.common.deadlines import in_ms
 from cluster_core.common.status import (
     ListedMember,
     MembersStatus,
@@ -24,11 +26,14 @@ from cluster_core.common.types import (
     partition_of,
 )
 from cluster_core.errors import (
+    CutOff,
     InvalidRequest,
     OutcomeUnknown,
     RetryError,
+    Unavailable,
 )
 from cluster_core.facade.base import FacadeBase, invalid_argument
+from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.server.health import (
     distribution_of,
     members_status,
@@ -57,7 +62,27 @@ class TopologyApi(FacadeBase):
 
     def bolt_addresses(self) -> list[str]:
         """Return the Bolt addresses of the active members that this server can reach."""
-        return self.node.member_directory.bolt_addresses()
+        node = self.node
+        return node.member_directory.bolt_addresses({node.node_id, *node.peers_up})
+
+    async def ready_bolt_addresses(self) -> list[str]:
+        """Return the Bolt addresses of the members that are ready, waiting out an election.
+
+        A server that is cut off names the members that it cannot reach, since any majority is among
+        them and a driver may know no other server to ask. Raises Unavailable if there is none.
+        """
+        deadline = in_ms(self.config.limits.timeout_ms)
+        while not (addresses := self.node.ready_servers.bolt_addresses()):
+            try:
+                self.node.router.require_quorum()
+            except CutOff:
+                if addresses := self.node.ready_servers.unreachable_bolt_addresses():
+                    break
+                raise
+            if not self.node.router.may_try_again(deadline):
+                raise Unavailable("no server of this cluster is ready")
+            await asyncio.sleep(RETRY_DELAY_S)
+        return addresses
 
     async def add_node(
         self, node_id: NodeName, virtual_nodes: int = 100, *, timeout_ms: int | None = None

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from typing import Any, Final
 
 from cluster_core.common.deadlines import within
-from cluster_core.common.types import META_GROUP, GroupId, NodeId, title_of
-from cluster_core.errors import NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of, title_of
+from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.methods import TEXT, Codec, Method, RequestT, ResponseT
@@ -20,6 +20,12 @@ __all__ = ["Router", "confirm"]
 
 RETRY_DELAY_S = 0.02
 """The delay between attempts to reach a leader. An election takes tens of milliseconds."""
+
+RECONNECT_S = 0.5
+"""The time for which a lost peer may be reconnecting, so that requests still wait for it."""
+
+CONNECT_S = 5.0
+"""The same for peers that have not connected since this server started."""
 
 _LEADER_OF: Final = Method("leader_of", Codec.unsigned(2), TEXT)
 
@@ -49,6 +55,7 @@ class Router:
         """
         self._electorates: dict[GroupId, tuple[GroupTable, frozenset[NodeId]]] = {}
         """The cached electorate of each group, with the table that it was derived from."""
+        self._connecting_until = within(CONNECT_S)
         rpc.serve(_LEADER_OF, self._serve_leader_of)
 
     @property
@@ -115,6 +122,17 @@ class Router:
             else:
                 await asyncio.wait([replica.changed_role()], timeout=remaining)
 
+    async def leader_for_client(self, group: GroupId, deadline: float) -> NodeId:
+        """As :meth:`find_leader`, but raises CutOff as soon as this server is cut off."""
+        while True:
+            if self.ready_leader(group) is None:
+                self.require_quorum(group)
+            try:
+                return await self.find_leader(group, min(deadline, within(RECONNECT_S)))
+            except NoLeader:
+                if within(0) >= deadline:
+                    raise
+
     async def leaders(
         self, groups: Sequence[GroupId], deadline: float
     ) -> dict[GroupId, NodeId | None]:
@@ -144,12 +162,33 @@ class Router:
         soon = asyncio.get_running_loop().time() + RETRY_DELAY_S
         return soon < deadline and not self.host.is_closed
 
+    def require_quorum(self, group: GroupId | None = None) -> None:
+        """Raise CutOff if this server is cut off, so that a request need not wait.
+
+        It then reaches neither a majority of the members nor a quorum of ``group``, or of every
+        group. The partition table alone could be stale.
+        """
+        reached = self.rpc.peers | {self.node_id}
+        members = self.tables[META_GROUP].nodes
+        count = len(reached.intersection(members))
+        if 2 * count > len(members) or within(0) < self._connecting_until:
+            return
+        for table in self.tables.values() if group is None else [self.tables[group]]:
+            if table.settled and 2 * len(reached.intersection(table.voter_nodes)) <= len(
+                table.voters
+            ):
+                raise CutOff(
+                    f"{name_of(self.node_id)} reaches only {count} of {len(members)} servers, "
+                    "and has not executed the request; try another server"
+                )
+
     def forget(self, group: GroupId) -> None:
         """Drop a hint that proved wrong."""
         self._hints.pop(group, None)
 
     def on_peer_down(self, peer: NodeId) -> None:
         """Drop the hints that name ``peer``."""
+        self._connecting_until = within(RECONNECT_S)
         self._hints = {group: node for group, node in self._hints.items() if node != peer}
 
     async def _ask_for_leader(self, group: GroupId, deadline: float) -> None:

@@ -18,12 +18,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.ports import Transport
 from cluster_core.common.supervision import spawn
 from cluster_core.common.tracing import is_traced, origin_of_work, working_for
 from cluster_core.common.types import NodeId
@@ -49,6 +48,8 @@ REPLY: Final = 3
 ERROR: Final = 4
 CANCEL: Final = 5
 """The caller no longer waits for the response to the request with this id."""
+RELAY: Final = 6
+"""A packet of a tunnel. ``relay.py`` takes these frames out before they get here."""
 
 NO_ANSWER: Final = 0
 """The id of a one-way request."""
@@ -113,8 +114,14 @@ def read_answer(
         return None
 
 
+class FrameSender(Protocol):
+    """The sending half of :class:`~cluster_core.common.ports.Transport`."""
+
+    def send(self, peer: NodeId, frame: bytes) -> None: ...
+
+
 class PeerRpc:
-    """This server's RPC endpoint, on top of a :class:`~cluster_core.common.ports.Transport`.
+    """This server's RPC endpoint.
 
     ``on_messages(peer, messages)`` receives the Raft messages. A request goes to the handler
     registered for its method, and the handler's error is returned to the caller. A request whose
@@ -127,7 +134,7 @@ class PeerRpc:
         self,
         node_id: NodeId,
         clock: HybridClock,
-        transport: Transport,
+        transport: FrameSender,
         on_messages: Callable[[NodeId, list[Message]], None],
         first_request: int = 0,
     ) -> None:

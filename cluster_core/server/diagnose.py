@@ -130,7 +130,11 @@ class Diagnostics:
             disk_free_bytes=node.engine.disk_free_bytes(),
             reserve_bytes=node.engine.reserve_bytes,
             sync_ms=round(node.host.sync_ms, 1),
-            unheard=[one for one in members if not node.liveness.is_heard(one)],
+            unheard=[
+                one
+                for one in members
+                if not node.liveness.is_heard(one) or one in node.relay.relayed()
+            ],
             strayed_ms=node.clocks.strayed_ms,
             lag_ms=replication_lag_ms(node),
             surroundings=self._surroundings(),

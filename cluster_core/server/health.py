@@ -340,6 +340,10 @@ def health_of(cluster: ServerView) -> HealthStatus:
         for member in _counted(cluster.founded)
         if liveness.state(member.node_id) == "active" and not liveness.is_heard(member.node_id)
     ]
+    reasons += [
+        f"{cluster.node_id} reaches {name_of(peer)} only through {', '.join(map(name_of, relays))}"
+        for peer, relays in cluster.founded.relay.relayed().items()
+    ]
     if not status.membership.has_quorum:
         reasons.append("fewer than half of the servers are reachable")
     if status.partitions.without_leader:

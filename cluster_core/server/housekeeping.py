@@ -11,14 +11,17 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import Engine
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import NodeId
+from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
 from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.replication.clock_skew import ClockSkewMonitor
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.relay import Relay
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import Receiver
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
+from cluster_core.server.ready_servers import ReadyServers
 
 __all__ = ["Housekeeping"]
 
@@ -36,6 +39,9 @@ class Housekeeping:
         engine: Engine,
         host: ReplicationHost,
         liveness: Liveness,
+        relay: Relay,
+        reads: Reads,
+        ready_servers: ReadyServers,
         restart_fence: RestartFence,
         disks: DiskMonitor,
         clocks: ClockSkewMonitor,
@@ -49,6 +55,9 @@ class Housekeeping:
         self._engine = engine
         self._host = host
         self._liveness = liveness
+        self._relay = relay
+        self._reads = reads
+        self._ready_servers = ready_servers
         self._restart_fence = restart_fence
         self._disks = disks
         self._clocks = clocks
@@ -69,10 +78,13 @@ class Housekeeping:
 
     def _tick(self, now: float) -> None:
         self._liveness.look()
+        self._relay.look()
+        self._reads.look()
         self._restart_fence.look()
         self._disks.look()
         self._follow_members()
         self._clocks.look(now)
+        self._ready_servers.look()
         self._balance_leaders(now)
         self.truncate_logs()
         self._engine.tidy()
@@ -84,7 +96,6 @@ class Housekeeping:
         unfit = self._disks.without_room.union(ahead)
         balancer = self._leader_balancer
         balancer.send_home(now, unfit)
-        balancer.send_on(now, unfit, lambda node: self._liveness.state(node) == "active")
         balancer.send_away(unfit, all_of_them=self._node_id in ahead)
 
     def truncate_logs(self) -> None:

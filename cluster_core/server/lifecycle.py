@@ -59,7 +59,7 @@ from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.bootstrap import JOIN, admit, enter
 from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
-from cluster_core.server.health import ServerView
+from cluster_core.server.health import ServerView, readiness_of
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.server.migration import migrate
 from cluster_core.server.repair import REPLACE, StoreRepair
@@ -449,6 +449,7 @@ class Lifecycle:
             storage_was_full=self._was_full,
             first_number=first_number,
             on_removed=self._leave,
+            is_ready=lambda: readiness_of(self.observed).is_ready,
             http_get=self._http_get,
             settings=self._settings,
             search_runtime=self.search_runtime,
@@ -510,15 +511,15 @@ class Lifecycle:
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
         if self._node is not None:
-            self._node.on_frames(peer, frames)
+            self._node.relay.on_frames(peer, frames)
 
     def on_peer_up(self, peer: NodeId) -> None:
         if self._node is not None:
-            self._node.on_peer_up(peer)
+            self._node.relay.on_peer_up(peer)
 
     def on_peer_down(self, peer: NodeId) -> None:
         if self._node is not None:
-            self._node.on_peer_down(peer)
+            self._node.relay.on_peer_down(peer)
 
     async def on_call(
         self, method: str, body: bytes, *, certified: NodeName | None = None

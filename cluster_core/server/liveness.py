@@ -93,6 +93,10 @@ class Liveness:
         """As :meth:`is_heard`, but False for a peer that has not been heard since the start."""
         return self.is_heard(node) and (node == self._rpc.node_id or self._detector.knows(node))
 
+    def is_alive(self, node: NodeId) -> bool:
+        """Return whether this server or another one has just heard ``node``."""
+        return self._gossip.is_alive(node, self._now())
+
     def unheard_s(self, node: NodeId) -> float:
         """Return how long this server has not heard ``node``."""
         return self._detector.silent_s(node, self._now())

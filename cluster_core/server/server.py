@@ -70,9 +70,11 @@ from cluster_core.replication.heartbeats import CoalescedHeartbeats
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.log_store import INITIAL_TERM
 from cluster_core.replication.mvcc_gc import MvccGarbageCollector
+from cluster_core.replication.relay import Relay
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
+from cluster_core.replication.snapshots.channels import Channels
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import ScatterGather
 from cluster_core.search.workers import SearchRuntime, Workers
@@ -80,7 +82,8 @@ from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.events import EventReporter
 from cluster_core.server.housekeeping import Housekeeping
 from cluster_core.server.join import JoinProgress
-from cluster_core.server.liveness import Liveness
+from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
+from cluster_core.server.ready_servers import ReadyServers
 from cluster_core.server.repair import Replacements
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.placement.table import GroupTable, smallest_quorum
@@ -135,6 +138,7 @@ class Server:
         supervisor: Supervisor,
         on_storage_error: Callable[[KotobaError], None],
         on_removed: Callable[[], None],
+        is_ready: Callable[[], bool],
         storage_was_full: bool = False,
         first_number: int = 0,
         http_get: HttpGet | None = None,
@@ -166,7 +170,7 @@ class Server:
         self._on_storage_error = on_storage_error
         self._on_removed = on_removed
         self.peers_up: dict[NodeId, float] = {}
-        """The event-loop time at which the stream to each connected peer was established."""
+        """The event-loop time at which each peer was connected, directly or through a tunnel."""
         self._peers: dict[NodeId, Peer] = {}
         """The peers to which the transport keeps a stream."""
         self._tasks: list[asyncio.Task[None]] = []
@@ -191,6 +195,7 @@ class Server:
         self._wire_cleanup(recovery)
         self._wire_restores(meta)
         self._wire_standby(meta, other_cluster)
+        self.ready_servers = ReadyServers(self.rpc, self.member_directory, is_ready)
         self._wire_housekeeping()
 
     # Wiring, in the order of construction.
@@ -232,9 +237,21 @@ class Server:
         )
 
     def _wire_routing(self, founded: dict[GroupId, GroupTable], first_number: int) -> None:
-        """Create peer RPC, closed timestamps, follower reads, the router and heartbeats."""
+        """Create the relay, RPC, closed timestamps, follower reads, the router and heartbeats."""
         clock = self.clock
-        self.rpc = PeerRpc(self.node_id, clock, self._transport, self._on_messages, first_number)
+        raft = self.config.raft
+        self.relay = Relay(
+            self.node_id,
+            self._transport,
+            self,
+            hello=self.member_directory.hello,
+            on_hello=partial(self.member_directory.on_hello, certified=None),
+            is_alive=lambda node: self.liveness.is_alive(node),  # noqa: PLW0108
+            first_number=first_number,
+            look_every_s=LOOK_EVERY_S,
+            silence_s=raft.election_ticks * raft.tick_ms / 1000,
+        )
+        self.rpc = PeerRpc(self.node_id, clock, self.relay, self._on_messages, first_number)
         self.closed = ClosedTimestamps(self.host, self.rpc, clock)
         self.staleness_bound = StalenessBound(
             clock,
@@ -276,7 +293,7 @@ class Server:
             meta,
             self.member_directory,
             self.initial_cluster,
-            self.peers_up,
+            self.relay.direct,
             is_missed=lambda node: self.liveness.state(node) != "active",
             require_places=lambda members: self.rebalancer.require_places(members),  # noqa: PLW0108
         )
@@ -291,16 +308,6 @@ class Server:
     def _wire_replicas(self, founded: dict[GroupId, GroupTable]) -> None:
         """Create snapshot transfer, the local replica set and the consistency check."""
         engine, clock, config = self.engine, self.clock, self.config
-        self.outgoing = Sender(
-            self.host,
-            engine,
-            clock,
-            self._transport,
-            self._random,
-            config.replication,
-            self.initial_cluster.cluster_id,
-            lambda node: self.member_directory.place_of(node).for_peers,
-        )
         self.incoming = Receiver(
             self.host,
             engine,
@@ -308,6 +315,22 @@ class Server:
             config.replication,
             self.initial_cluster.cluster_id,
             self._open_replica,
+        )
+        channels = Channels(
+            self._transport,
+            self.relay,
+            self.rpc,
+            self.incoming,
+            lambda node: self.member_directory.place_of(node).for_peers,
+        )
+        self.outgoing = Sender(
+            self.host,
+            engine,
+            clock,
+            channels.to,
+            self._random,
+            config.replication,
+            self.initial_cluster.cluster_id,
         )
         self._local_replicas = LocalReplicas(
             self.host, engine, self.placements, founded, self.incoming
@@ -582,6 +605,9 @@ class Server:
             engine=self.engine,
             host=self.host,
             liveness=self.liveness,
+            relay=self.relay,
+            reads=self.reads,
+            ready_servers=self.ready_servers,
             restart_fence=self.following.restart_fence,
             disks=self.storage,
             clocks=self.clocks,
@@ -736,6 +762,7 @@ class Server:
 
     async def hand_over(self, *, grace_s: float = 1.0) -> None:
         """Transfer leaderships before a stop. Requests are forwarded to the new leaders."""
+        self.ready_servers.withdraw()
         await self.leaderships.hand_over(grace_s)
 
     async def stop(self) -> None:
@@ -779,10 +806,10 @@ class Server:
             watched.remove(self.node_id)
             self.liveness.set_members(watched)
             self.comparison.set_members(watched)
-            self._transport.set_peers(peers)
+            self.relay.set_peers(peers)
         self._transport.identify(self.member_directory.hello())
 
-    # Transport callbacks.
+    # Callbacks of the relay, which the transport calls.
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
         self.liveness.heard(peer)
@@ -794,6 +821,7 @@ class Server:
         self.leaderships.on_peer_up(peer)
         self.liveness.heard(peer)
         self.clocks.on_peer_up(peer)
+        self.ready_servers.on_peer_up(peer)
 
     def on_peer_down(self, peer: NodeId) -> None:
         self.peers_up.pop(peer, None)
@@ -806,6 +834,7 @@ class Server:
         self.reads.on_peer_down(peer)
         self.storage.on_peer_down(peer)
         self.clocks.on_peer_down(peer)
+        self.ready_servers.on_peer_down(peer)
 
     def _send(self, peer: NodeId, messages: list[Message]) -> None:
         self.rpc.send_messages(peer, messages)

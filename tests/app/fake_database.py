@@ -317,7 +317,7 @@ class FakeDatabase:
         self._note(("terminate", id), **how)
         return Termination(id, "shop", "terminated")
 
-    def bolt_addresses(self) -> list[str]:
+    async def ready_bolt_addresses(self) -> list[str]:
         return ["node1:7687"]
 
     async def declare_index(

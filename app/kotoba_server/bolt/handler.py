@@ -192,7 +192,7 @@ class BoltHandler:
             case messages.Commit():
                 return await self._commit()
             case messages.Route():
-                return self._route(request)
+                return await self._route(request)
             case messages.Hello():
                 return self._hello(request.greeting)
             case messages.Logon(token):
@@ -368,14 +368,14 @@ class BoltHandler:
             if len(self.out) >= OUT_BYTES:
                 return
 
-    def _route(self, route: messages.Route) -> dict[str, Any]:
+    async def _route(self, route: messages.Route) -> dict[str, Any]:
         self._admit()
         options = route.options or Options()
         is_system = (options.db or "").lower() == SYSTEM_DATABASE
         self._apply_options(replace(options, db=None) if is_system else options)
         return routing_table(
-            SYSTEM_DATABASE if is_system else DATABASE,
-            self._database.bolt_addresses(),
+            options.db and options.db.lower(),
+            await self._database.ready_bolt_addresses(),
             route.context.get("address"),
         )
 

@@ -41,6 +41,11 @@ commit in doubt, so the value is well above any pause of a healthy server."""
 ROUTING_TTL_S: Final = 10
 """Drivers refresh the routing table after this time, and so discover new or restarted servers."""
 
+HOME_ROUTING_TTL_S: Final = 300
+"""The same for a request that names no database; Neo4j's default. A driver refreshes that table
+only from the address in its URL, so the table must outlast a failure of that server.
+"""
+
 _BOOKMARK: Final = "kotoba:"
 
 
@@ -55,12 +60,15 @@ def greeting(connection_id: str) -> dict[str, Any]:
     return {"server": agent, "connection_id": connection_id, "hints": hints}
 
 
-def routing_table(database: str, advertised: Sequence[str], dialled: object) -> dict[str, Any]:
+def routing_table(
+    database: str | None, advertised: Sequence[str], dialled: object
+) -> dict[str, Any]:
     """Build the response to ROUTE. If only wildcard addresses are known, use ``dialled``."""
     is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in advertised)
     addresses = [dialled] if is_nameless and isinstance(dialled, str) else advertised
     servers = [{"role": role, "addresses": addresses} for role in ("ROUTE", "READ", "WRITE")]
-    return {"rt": {"ttl": ROUTING_TTL_S, "db": database, "servers": servers}}
+    ttl = ROUTING_TTL_S if database else HOME_ROUTING_TTL_S
+    return {"rt": {"ttl": ttl, "db": database or DATABASE, "servers": servers}}
 
 
 def bookmark_of(session: Timestamp) -> str:

@@ -251,8 +251,8 @@ class Database(Protocol):
         """Return the members' HTTP addresses; empty before bootstrap."""
         ...
 
-    def bolt_addresses(self) -> Sequence[str]:
-        """Return the Bolt addresses of the members that serve requests."""
+    async def ready_bolt_addresses(self) -> Sequence[str]:
+        """Return the Bolt addresses of the members that serve requests. Raises Unavailable."""
         ...
 
     async def members(self, *, removed: bool = False) -> MembersStatus: ...

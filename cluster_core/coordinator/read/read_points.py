@@ -33,6 +33,7 @@ from cluster_core.coordinator.read.read_index import ReadIndexBatcher
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot, SnapshotRounds
 from cluster_core.errors import (
     ClockCeiling,
+    CutOff,
     HistoryCollected,
     KotobaError,
     NoLeader,
@@ -45,6 +46,7 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.replication.rpc import decoded
+from cluster_core.replication.waiters import Waiters
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.local import run_task_bytes
 
@@ -108,6 +110,8 @@ class Reads:
         self._config = config
         self._read_indexes = ReadIndexBatcher(router, leaders)
         self._expiry = Expiry(_unconfirmed)
+        self._blocked: Waiters[int] = Waiters()
+        """Reads that wait for a local replica to apply an entry."""
         self.prompt = PointReads(router.host, self._read_indexes, self._expiry, partition_count)
         self.rounds = SnapshotRounds(router, leaders, clock, partition_count)
         router.rpc.handle("query", self._serve_query, cancellable=True)
@@ -115,6 +119,19 @@ class Reads:
 
     def on_peer_down(self, peer: NodeId) -> None:
         self.rounds.on_peer_down(peer)
+
+    def look(self) -> None:
+        """Fail the reads that wait for replication, if this server is cut off."""
+        if self._blocked:
+            try:
+                self._router.require_quorum()
+            except CutOff as error:
+                self._blocked.fail(error)
+
+    def _block(self, future: asyncio.Future[int]) -> asyncio.Future[int]:
+        if not future.done():
+            self._blocked.add(0, future)
+        return future
 
     async def close(self) -> None:
         await self.rounds.close()
@@ -130,9 +147,10 @@ class Reads:
                 moment = await self._expiry.watch(self._read_indexes.of(group), deadline)
                 replica = self._router.host.replicas.get(group)
                 if replica is not None and replica.applied < moment.index:
-                    await self._expiry.watch(replica.reached(moment.index), deadline)
+                    await self._expiry.watch(self._block(replica.reached(moment.index)), deadline)
                 return ReadPoint(moment.timestamp, {partition: moment.index})
             except _TRANSIENT as error:
+                self._router.require_quorum(group)
                 await self._pause_after(error, deadline)
 
     async def snapshot(self, deadline: float) -> Snapshot:
@@ -293,7 +311,12 @@ class Reads:
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
         limits = self._config.limits  # the task has its own deadline
         deadline = in_ms(max(limits.timeout_ms_max, limits.cypher_timeout_ms_max))
-        return await self._router.rpc.request(node, "query", task, deadline=deadline)
+        try:
+            return await self._router.rpc.request(node, "query", task, deadline=deadline)
+        except OutcomeUnknown as error:
+            if "bound" in error.extra:
+                raise
+            raise NoLeader(error.detail) from error  # a task only reads, so it may be repeated
 
     async def _serve_query(self, peer: NodeId, body: bytes) -> bytes:
         return await run_task_bytes(self, body)
@@ -313,7 +336,7 @@ class Reads:
         replica = self._router.host.replicas.get(group_of(partition))
         if replica is None:
             raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
-        await replica.reached(index)
+        await self._block(replica.reached(index))
 
     def require_history(self, partition: int, timestamp: Timestamp) -> object:
         replica = self._router.host.replicas.get(group_of(partition))
@@ -355,11 +378,11 @@ class Reads:
         while (
             intent := undecided(timestamp, names, skip_detach_locks=skip_detach_locks)
         ) is not None:
-            commit = await replica.intents.decided(intent.transaction)
+            commit = await self._block(replica.intents.decided(intent.transaction))
             if commit > timestamp:
                 raise ReadAgain(commit)
         replica.require_intact()
 
 
-def _unconfirmed() -> OutcomeUnknown:
-    return OutcomeUnknown("leadership was not confirmed in time; try again")
+def _unconfirmed() -> NoLeader:
+    return NoLeader("leadership was not confirmed in time; try again")

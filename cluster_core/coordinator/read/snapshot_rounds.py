@@ -64,7 +64,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
-from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Refused, Unavailable
+from cluster_core.errors import KotobaError, NoLeader, Refused, Unavailable
 from cluster_core.replication.ack_barrier import HOLD_S_MAX, Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here, Leader
 from cluster_core.replication.router import RETRY_DELAY_S, Router
@@ -197,6 +197,7 @@ class SnapshotRounds:
         self._numbers = 0
         self._readers: list[_Reader] = []
         self._reading: asyncio.Task[None] | None = None
+        self._has_failed = False
         self._refusals = 0
         """The number of consecutive refusals."""
         self._lead = 0
@@ -233,7 +234,7 @@ class SnapshotRounds:
             async with asyncio.timeout_at(deadline):
                 return await future
         except TimeoutError:
-            raise OutcomeUnknown("leadership was not confirmed in time") from None
+            raise NoLeader("leadership was not confirmed in time") from None
 
     async def at(self, timestamp: Timestamp, deadline: float) -> ReadPoint:
         """A read point at a timestamp that the caller chose."""
@@ -241,7 +242,12 @@ class SnapshotRounds:
             async with asyncio.timeout_at(deadline):
                 return self._point(*await self._ask(timestamp, 0.0))
         except TimeoutError:
-            raise OutcomeUnknown("leadership was not confirmed in time") from None
+            raise NoLeader("leadership was not confirmed in time") from None
+
+    @property
+    def is_stalled(self) -> bool:
+        """True if readers are waiting because not every partition has a leader."""
+        return self._has_failed and self._reading is not None
 
     def too_slow(self) -> None:
         """Double the hold duration, because holds expired too early."""
@@ -267,11 +273,13 @@ class SnapshotRounds:
             self._cover_delay(now() - began)
             self._readers = [one for one in self._readers if not one.snapshot.done()]
         except NoLeader as error:
+            self._has_failed = True
             self._fail(error, asyncio.get_running_loop().time() + RETRY_DELAY_S)
             await asyncio.sleep(RETRY_DELAY_S)
         except KotobaError as error:
             self._fail(error, math.inf)
         else:
+            self._has_failed = False
             served, self._readers = self._readers[:count], self._readers[count:]
             for reader in served:
                 if not reader.snapshot.done():
@@ -365,6 +373,8 @@ class SnapshotRounds:
             if isinstance(error, NoLeader):
                 self._ask_all_until = asyncio.get_running_loop().time() + ASK_ALL_S
             self._end(round_)
+            if isinstance(error, NoLeader):
+                self._router.require_quorum()
             raise
         finally:
             patience.cancel()

@@ -22,6 +22,7 @@ from cluster_core.errors import (
     AlreadyExists,
     Conflict,
     ConstraintViolated,
+    CutOff,
     KeyMoved,
     KotobaError,
     NameTaken,
@@ -130,7 +131,7 @@ class Delivery:
         while True:
             node = None
             try:
-                node = await self._router.find_leader(group, min(deadline, within(outage_s)))
+                node = await self._router.leader_for_client(group, min(deadline, within(outage_s)))
                 return await self._transact_at(node, item, deadline)
             except (NoLeader, OutcomeUnknown, Unavailable) as error:
                 unsure = unsure or isinstance(error, OutcomeUnknown)
@@ -264,7 +265,7 @@ class Delivery:
         deadline: float,
     ) -> None:
         try:
-            node = await self._router.find_leader(group, deadline)
+            node = await self._router.leader_for_client(group, deadline)
         except (NoLeader, Unavailable) as error:
             outcomes.update(dict.fromkeys(positions, error))
             return
@@ -338,5 +339,6 @@ def unknown() -> OutcomeUnknown:
 def _is_retriable(item: Item, outcome: Outcome) -> bool:
     """Return True if the item certainly did not execute, or may have and is idempotent."""
     if isinstance(outcome, (NameTaken, NoLeader, Unavailable)):
-        return "mode" not in outcome.extra  # a restore lasts too long to wait for
+        # A restore or a network partition lasts too long to wait for.
+        return "mode" not in outcome.extra and not isinstance(outcome, CutOff)
     return isinstance(outcome, OutcomeUnknown) and bool(item.dedupe or item.nonce)

@@ -680,7 +680,7 @@ class Writes:
 
     async def _require_leader_here(self, item: Item, deadline: float) -> None:
         group = group_of(item.partition)
-        node = await self._router.find_leader(group, deadline)
+        node = await self._router.leader_for_client(group, deadline)
         if node != self._router.node_id:
             leader = {"node_id": name_of(node), "address": self._address_of(node)}
             extra: dict[str, Any] = {"leader": leader}

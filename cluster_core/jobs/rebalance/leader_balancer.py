@@ -1,10 +1,9 @@
 """Leader balancing: decides when to transfer Raft leadership, and to which server.
 
-There are five kinds of leader transfer:
+There are four kinds of leader transfer:
 
 - *home*: to the partition table's preferred leader, once it is stable and has caught up;
 - *away*: from a server with a full disk or a clock that is far ahead;
-- *on*: from a server that cannot reach the target of a replica move, though others can;
 - *over*: from a server that is stopping, for all its groups;
 - *on request*: to a server that an operator named, which becomes the preferred leader.
 """
@@ -12,7 +11,7 @@ There are five kinds of leader transfer:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -33,9 +32,6 @@ TRANSFERS_MAX: Final = 8
 
 PREFER_AFTER_S: Final = 2.0
 """The time that a peer must be connected before leadership returns to it."""
-
-SEND_ON_AFTER_S: Final = 3.0
-"""The time that a leader tries to reach a move's target. A dead target is suspected by then."""
 
 HAND_OVER_LOOK_S: Final = 0.02
 
@@ -65,8 +61,6 @@ class LeaderBalancer:
         self._peers_up = peers_up
         self._leaving: set[NodeId] = set()
         """Connected peers that are about to stop. No leadership is transferred to them."""
-        self._hindered: dict[GroupId, float] = {}
-        """For groups led here, when they began waiting for a server that only others can reach."""
         router.rpc.serve(_TRANSFER, self._serve_transfer)
         router.rpc.serve(_LEAVING, self._serve_leaving)
 
@@ -94,33 +88,6 @@ class LeaderBalancer:
                 continue  # the new leader would restart the copy, if it can reach the target
             if _is_level(replica, home):
                 sent += self._host.transfer(replica, home)
-
-    def send_on(
-        self, now: float, unfit: Collection[NodeId], is_alive: Callable[[NodeId], bool]
-    ) -> None:
-        """Transfer groups whose move target is alive, by gossip, but unreachable from here.
-
-        Only a leader can fill a new replica. It is unknown which voter reaches the target, so they
-        try in turn.
-        """
-        self._hindered = {
-            group: self._hindered.get(group, now)
-            for group, replica in self._host.replicas.items()
-            if replica.evaluation is not None
-            and replica.raft.learners
-            and self._is_hindered(replica, is_alive)
-        }
-        for group, since in self._hindered.items():
-            replica = self._host.replicas[group]
-            staying = set(self._tables[group].voter_nodes)  # a leaving voter would hand it back
-            fit = sorted(staying.intersection(self._heirs(replica)).difference(unfit))
-            if fit and now - since >= SEND_ON_AFTER_S:
-                later = [node for node in fit if node > self._router.node_id]
-                self._host.transfer(replica, (later or fit)[0])
-                self._hindered[group] = now  # a transfer stalls writes and may fail
-
-    def _is_hindered(self, replica: Replica, is_alive: Callable[[NodeId], bool]) -> bool:
-        return any(node not in self._peers_up and is_alive(node) for node in self._targets(replica))
 
     def _targets(self, replica: Replica) -> list[NodeId]:
         """Return the servers with learners that are to become voters."""

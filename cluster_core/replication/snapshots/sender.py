@@ -20,7 +20,7 @@ from typing import Final
 
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan, Transport
+from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, title_of
 from cluster_core.common.wire import UNREADABLE
@@ -29,8 +29,8 @@ from cluster_core.raft import NotLeading, SnapshotNeeded
 from cluster_core.raft.membership import encode_configuration
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.snapshots.channels import Channel
 from cluster_core.replication.snapshots.messages import (
-    SNAPSHOT,
     Begin,
     Chunk,
     Finish,
@@ -47,7 +47,6 @@ __all__ = ["Sender"]
 
 log = logging.getLogger("kotoba.snapshots")
 
-CALL_TIMEOUT_S: Final = 5.0
 RETRY_S: Final = 0.2
 """The delay between two attempts at one request."""
 
@@ -64,27 +63,25 @@ POLL_S: Final = 0.1
 
 
 class Sender:
-    """The snapshot sender of one server. ``address_of(node)`` returns a peer's address."""
+    """The snapshot sender of one server. ``channel_to(node)`` connects to a peer."""
 
     def __init__(
         self,
         host: ReplicationHost,
         engine: Engine,
         clock: HybridClock,
-        transport: Transport,
+        channel_to: Callable[[NodeId], Channel],
         random: Random,
         config: ReplicationConfig,
         cluster_id: str,
-        address_of: Callable[[NodeId], str],
     ) -> None:
         self._host = host
         self._engine = engine
         self._clock = clock
-        self._transport = transport
+        self._channel_to = channel_to
         self._random = random
         self._config = config
         self._cluster_id = cluster_id
-        self._address_of = address_of
         self._attempts: dict[tuple[GroupId, ReplicaId], asyncio.Task[None]] = {}
         """The newest running attempt for each receiver."""
         self._views: dict[tuple[GroupId, ReplicaId], _Outgoing] = {}
@@ -168,9 +165,7 @@ class Sender:
             offer,
         )
         chunks = _chunks(frozen, self._config.snapshot_chunk_bytes)
-        return _Outgoing(
-            replica, header, configuration, chunks, self._transport, self._address_of(node)
-        )
+        return _Outgoing(replica, header, configuration, chunks, self._channel_to(node))
 
 
 class _Outgoing:
@@ -182,16 +177,14 @@ class _Outgoing:
         header: Header,
         configuration: bytes,
         chunks: Iterator[bytes],
-        transport: Transport,
-        address: str,
+        channel: Channel,
     ) -> None:
         self.header = header
         self.arrived_bytes = 0
         self._replica = replica
         self._configuration = configuration
         self._chunks = chunks
-        self._transport = transport
-        self._address = address
+        self._channel = channel
 
     async def run(self) -> None:
         """Send until the receiver has installed the snapshot, or turns out not to need it."""
@@ -223,10 +216,7 @@ class _Outgoing:
         while True:
             self._require_leading()
             try:
-                answer = await self._transport.call(
-                    self._address, SNAPSHOT, body, timeout=CALL_TIMEOUT_S
-                )
-                return decode_position(answer)
+                return decode_position(await self._channel(body))
             except (Unreachable, Unavailable, StorageFull):
                 if not patient or loop.time() >= deadline:
                     raise

@@ -155,6 +155,11 @@ class Gossip:
         member = self._members.get(node)
         return "active" if member is None else member.state
 
+    def is_alive(self, node: NodeId, now: float) -> bool:
+        """Return True if this server or a witness has just heard ``node``."""
+        member = self._members.get(node)
+        return member is not None and self._is_alive(member, now)
+
     def silent_s(self, node: NodeId, present: Collection[NodeId], now: float) -> float:
         """Return the time since this server or a majority of ``present`` last heard ``node``.
 

@@ -7,6 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -276,7 +277,7 @@ async def test_the_message_size_limit_is_lower_before_authentication(port: Port)
 async def test_the_routing_table_lists_reachable_addresses(
     port: Port, database: FakeDatabase, monkeypatch: pytest.MonkeyPatch, own: str, told: str
 ) -> None:
-    monkeypatch.setattr(database, "bolt_addresses", lambda: [own])
+    monkeypatch.setattr(database, "ready_bolt_addresses", AsyncMock(return_value=[own]))
     wire = await port.client("reader")
     wire.say((ROUTE, {"address": "db:2"}, [], {}))
     assert [one["addresses"] for one in (await wire.next())[1]["rt"]["servers"]] == [[told]] * 3

@@ -32,7 +32,7 @@ from cluster_core.errors import (
     Unreachable,
     error_from_fields,
 )
-from cluster_core.replication.rpc import RAFT
+from cluster_core.replication.rpc import RAFT, RELAY
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 
 __all__ = ["NetworkFaults", "SimNetwork", "SimTransport"]
@@ -99,6 +99,8 @@ class SimNetwork:
         """The extra one-way latency between two addresses, in seconds."""
         self.on_frame: Callable[[bytes], None] = lambda frame: None
         """Called with each frame that is sent."""
+        self.relays = True
+        """If false, relay frames are lost, so that a broken link keeps two servers apart."""
         self.mute: set[str] = set()
         """The addresses of hosts that lose their outgoing Raft messages but no other frames.
 
@@ -175,7 +177,8 @@ class SimNetwork:
 
     def loses_frame(self, source: str, frame: bytes) -> bool:
         muted = source in self.mute and frame[1:2] == _RAFT_KIND
-        return muted or self._happens(self.faults.frame_loss_rate)
+        is_stopped = not self.relays and frame[1:2] == bytes((RELAY,))
+        return muted or is_stopped or self._happens(self.faults.frame_loss_rate)
 
     def strays(self, frame: bytes) -> bool:
         return frame[1:2] == _RAFT_KIND and self._happens(self.faults.stray_rate)
@@ -337,6 +340,10 @@ class SimTransport:
         for peer, link in self._links.items():
             if link.outgoing is not None and peers.get(peer) != self._peers.get(peer):
                 link.outgoing.break_off("no longer a peer")
+            if link.incoming is not None and peer not in peers:
+                link.incoming.break_off("no longer a peer")
+                link.incoming, link.incoming_lost = None, True
+                self._judge(peer, link)
         self._peers = {
             peer: peers[peer] for peer in sorted(peers) if peers[peer].address != self.address
         }

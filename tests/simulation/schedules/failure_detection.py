@@ -1,7 +1,8 @@
 """Fault schedules for failure detection when a link fails between two healthy servers.
 
 Each schedule runs one seed with five servers and raises AssertionError if a live server is declared
-dead. It must fail with its mutant (``mutants/``) and pass without it.
+dead. It must fail with its mutant (``mutants/``) and pass without it. Nothing is relayed, as
+before a tunnel has opened.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ def _places(world: World) -> dict[GroupId, set[NodeId]]:
 async def _begin(world: World) -> tuple[Watch, SimNode, SimNode]:
     """Return the invariant checker, the meta leader and another server with replicas."""
     watch = Watch(world)
+    world.network.relays = False
     await settle(world, AT_HOME_S)
     leader, _ = leading(world, META_GROUP)
     others = [node for node in world.nodes if node is not leader]

@@ -119,6 +119,7 @@ async def read_where_a_voter_has_left(world: World) -> None:
     voter.
     """
     watch = Watch(world)
+    world.network.relays = False
     director = Director(world)
     vertices = await at_home(world)
     reader, _ = leading(world, META_GROUP)

@@ -21,6 +21,7 @@ from cluster_core.errors import (
     Conflict,
     HistoryCollected,
     InvalidRequest,
+    NoLeader,
     OutcomeUnknown,
     Refused,
 )
@@ -171,7 +172,7 @@ async def ask_for_what_is_to_come(world: World) -> None:
     async def ask_ahead(cluster: KotobaCluster) -> None:
         ahead = cluster.now() + (400 << COUNTER_BITS)
         answered = False
-        with suppress(OutcomeUnknown):
+        with suppress(NoLeader, OutcomeUnknown):
             await cluster.execute_query(Count(), as_of=ahead, timeout_ms=1)
             answered = True
         assert not answered, "a time to come is read"
@@ -203,7 +204,7 @@ async def hear_of_the_end_of_time(world: World) -> None:
     faulty, *others = world.nodes
 
     async def lie(cluster: KotobaCluster) -> None:
-        transport, cluster_id = cluster.node.rpc._transport, cluster.node.initial_cluster.cluster_id
+        transport, cluster_id = cluster.node._transport, cluster.node.initial_cluster.cluster_id
         offer = SnapshotOffer(META_GROUP, 1, 2, 1, 1, 1)
         header = Header(cluster_id, faulty.name, TIMESTAMP_MAX, b"", offer)
         body = msgspec.msgpack.encode(Begin(header, b""))

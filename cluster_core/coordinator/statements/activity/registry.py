@@ -30,7 +30,7 @@ from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.ports import Clock
 from cluster_core.common.types import NodeId
 from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
-from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated
+from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Terminated
 
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
     from cluster_core.cypher.statements import Program
@@ -119,15 +119,18 @@ class Activity:
         self._statement: Statement | None = None
         self._statement_number = 0
         self._attempt: Callable[[], tuple[int, int]] | None = None
+        self._is_stalled: Callable[[], bool] | None = None
         self._scope: asyncio.Timeout | None = None
 
     @property
     def id(self) -> str:
         return f"{DATABASE}-transaction-{self.number}"
 
-    def track(self, attempt: Callable[[], tuple[int, int]]) -> None:
-        """Track a new attempt. ``attempt`` counts its scanned and its changed elements."""
-        self._attempt = attempt
+    def track(self, attempt: Callable[[], tuple[int, int]], is_stalled: Callable[[], bool]) -> None:
+        """Track a new attempt. ``attempt`` counts its scanned and its changed elements, and
+        ``is_stalled`` is true if an outage keeps it from getting a snapshot.
+        """
+        self._attempt, self._is_stalled = attempt, is_stalled
 
     def begin_statement(self, statement: Statement) -> None:
         self._statement, self._statement_number = statement, next(self._registry.numbers)
@@ -155,7 +158,7 @@ class Activity:
 
     def end(self) -> None:
         self._registry.running.pop(self.number, None)
-        self._attempt = self.on_terminate = None  # both refer back to this object
+        self._attempt = self._is_stalled = self.on_terminate = None  # all refer back to this object
 
     # Termination.
 
@@ -192,6 +195,8 @@ class Activity:
                 yield
         except TimeoutError:
             self.require_alive()
+            if self._is_stalled is not None and self._is_stalled():
+                raise NoLeader("not every partition has a leader; nothing was executed") from None
             raise timed_out() from None
         finally:
             self._scope = None

@@ -126,7 +126,10 @@ class SnapshotStore:
     def report_to(self, activity: Activity) -> None:
         """Make this the store of the current attempt of ``activity``."""
         self.activity = activity
-        activity.track(lambda: (self.scanned, len(self.changes.touched)))
+        activity.track(
+            lambda: (self.scanned, len(self.changes.touched)),
+            lambda: self.snapshot_reader.is_stalled,
+        )
 
     def _attach(self, snapshot_reader: SnapshotReader) -> None:
         limits, writes = self._context.limits, snapshot_reader.read_tracker is not None

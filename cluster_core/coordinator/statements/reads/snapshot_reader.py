@@ -145,6 +145,7 @@ class SnapshotReader:
         self._indexes = indexes
         self._limits = limits
         self._take = take
+        self._has_asked = False
         self._taking = asyncio.Lock()
         self._gather: _StatementGather | None = None
         self._read_log: ReadLog | None = None
@@ -201,6 +202,11 @@ class SnapshotReader:
             tracker.defer(partial(track_log, self._read_log, tracker, self._reads.partition_count))
         return self._read_log
 
+    @property
+    def is_stalled(self) -> bool:
+        """True if this reader needs a snapshot, and an outage keeps it from getting one."""
+        return self._has_asked and self.snapshot is None and self._reads.rounds.is_stalled
+
     async def stands(self) -> bool:
         """Confirm the snapshot, so that what was read from it may be returned."""
         return self.snapshot is None or await self._reads.stands(self.snapshot, self.deadline)
@@ -230,6 +236,7 @@ class SnapshotReader:
         if self._gather is None:
             async with self._taking:
                 while self.snapshot is None:
+                    self._has_asked = True
                     snapshot, self.consistency = await self._take(self.deadline)
                     if not self.is_lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
