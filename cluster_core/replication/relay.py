@@ -333,12 +333,17 @@ class Relay:
         self._deliver_direct(peer, tunnel.held)
 
     def _close(self, peer: NodeId, reason: str) -> None:
-        """End a tunnel whose frames may be lost. The direct link takes over if it is up."""
-        self._send_through(self._tunnels.pop(peer), _Step.CLOSE)
+        """End a tunnel whose frames may be lost. The direct link takes over if it is up.
+
+        The held frames are then delivered, because their sender will notice no further loss.
+        """
+        tunnel = self._tunnels.pop(peer)
+        self._send_through(tunnel, _Step.CLOSE)
         log.info("the tunnel to %s is closed: %s", peer, reason)
         self._endpoint.on_peer_down(peer)
         if peer in self.direct:
             self._endpoint.on_peer_up(peer)
+            self._deliver_direct(peer, tunnel.held)
 
     def _send_through(self, tunnel: _Tunnel, step: _Step, frame: bytes = b"") -> None:
         tunnel.is_idle = False
