@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -47,6 +47,7 @@ from cluster_core.errors import (
     Overloaded,
     RefusedBefore,
     RequestError,
+    RetryError,
     TooLarge,
 )
 from cluster_core.graph.evaluation.keyed_operations import (
@@ -423,13 +424,15 @@ class Writes:
         taken: Counter[int] = Counter()
         unsure = False
         while True:
-            resolved, found = await lookups.resolve(deadline)
-            item, workers = await self._assembler.assemble(
-                resolved, idempotency_key, principal, deadline, taken, found, content_hash
-            )
+            with _in_doubt_if(unsure):
+                resolved, found = await lookups.resolve(deadline)
+                item, workers = await self._assembler.assemble(
+                    resolved, idempotency_key, principal, deadline, taken, found, content_hash
+                )
             lookups.were_sent = True
             try:
-                result = await self._delivery.transaction(item, deadline)
+                with _in_doubt_if(unsure):
+                    result = await self._delivery.transaction(item, deadline)
             except RequestError as error:
                 unsure = error.extra.pop("unsure", False) or unsure
                 is_late = asyncio.get_running_loop().time() >= deadline
@@ -687,6 +690,17 @@ class Writes:
             if item.nonce:
                 extra["nonce"] = item.nonce.hex()
             raise NotLeader(f"{name_of(node)} leads partition {item.partition}", **extra)
+
+
+@contextmanager
+def _in_doubt_if(unsure: bool) -> Iterator[None]:
+    """If an earlier attempt may still execute, no error may claim that nothing was executed."""
+    try:
+        yield
+    except RetryError as error:
+        if unsure:
+            raise unknown() from error
+        raise
 
 
 def _are_known(refs: dict[str, str], known: dict[str, Digest | None]) -> bool:

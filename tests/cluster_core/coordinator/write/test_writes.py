@@ -11,7 +11,9 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.errors import NoLeader
+from cluster_core.coordinator.write.delivery import Delivery
+from cluster_core.coordinator.write.merges import TransactionLookups
+from cluster_core.errors import AlreadyExists, CutOff, NoLeader, OutcomeUnknown
 from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
@@ -95,3 +97,21 @@ async def test_each_edge_of_a_large_batch_is_created_once(cluster: KotobaCluster
     assert not [outcome for outcome in outcomes if not isinstance(outcome, OperationResult)]
     found = await cluster.execute_query(Count(of="edges"))
     assert found.rows == [CountRow(count=len(edges))]
+
+
+@pytest.mark.parametrize("step", ["lookup", "delivery"])
+async def test_a_refusal_after_an_attempt_in_doubt_is_an_unknown_outcome(
+    cluster, monkeypatch, step
+):
+    async def cut_off(*_):
+        raise CutOff("no majority")
+
+    async def stale(*_):
+        where = {"lookup": (TransactionLookups, "resolve"), "delivery": (Delivery, "transaction")}
+        monkeypatch.setattr(*where[step], cut_off)
+        raise AlreadyExists("the key is taken", index=0, unsure=True)
+
+    monkeypatch.setattr(Delivery, "transaction", stale)
+    monkeypatch.setattr(TransactionLookups, "is_lookup_stale", lambda self, error: True)
+    with pytest.raises(OutcomeUnknown, match="earlier attempt"):
+        await cluster.execute_transaction([BatchOperation(CreateNode())], idempotency_key="key")
