@@ -52,8 +52,8 @@ class MetaGroup:
     ) -> ResponseT:
         """Send a request to the group's leader and return its response.
 
-        Raises NoLeader if certainly nothing was committed, OutcomeUnknown at ``deadline``, or the
-        leader's error.
+        Raises NoLeader or CutOff if certainly nothing was committed, OutcomeUnknown at
+        ``deadline``, or the leader's error.
         """
 
         may_decide = False
@@ -70,7 +70,7 @@ class MetaGroup:
 
         try:
             async with asyncio.timeout_at(deadline):
-                return await self._router.at_leader(META_GROUP, deadline, ask)
+                return await self._router.at_leader(META_GROUP, deadline, ask, for_client=True)
         except TimeoutError:
             if may_decide:
                 raise OutcomeUnknown(

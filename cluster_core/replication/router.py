@@ -224,11 +224,20 @@ class Router:
         )
 
     async def at_leader(
-        self, group: GroupId, deadline: float, ask: Callable[[NodeId], Awaitable[ResponseT]]
+        self,
+        group: GroupId,
+        deadline: float,
+        ask: Callable[[NodeId], Awaitable[ResponseT]],
+        *,
+        for_client: bool = False,
     ) -> ResponseT:
-        """Await ``ask(leader)``, and retry after NoLeader, which means "not executed"."""
+        """Await ``ask(leader)``, and retry after NoLeader, which means "not executed".
+
+        With ``for_client``, a server that is cut off raises CutOff instead of waiting.
+        """
+        find = self.leader_for_client if for_client else self.find_leader
         while True:
-            node = await self.find_leader(group, deadline)
+            node = await find(group, deadline)
             try:
                 return await ask(node)
             except NoLeader:

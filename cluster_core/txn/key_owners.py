@@ -88,7 +88,7 @@ class KeyOwners:
             request = _Request(group, keys, left_ms(deadline))
             return await self._router.rpc.call(node, _OWNERS, request, deadline)
 
-        return await self._router.at_leader(group, deadline, ask)
+        return await self._router.at_leader(group, deadline, ask, for_client=True)
 
     async def _serve(self, peer: NodeId, request: _Request) -> list[Digest | None]:
         return await self._owners(request.group, request.keys, in_ms(request.timeout_ms))

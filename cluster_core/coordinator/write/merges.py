@@ -25,6 +25,7 @@ from cluster_core.coordinator.write.pending_writes import Between, Led, PendingW
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
+    CutOff,
     KeyMoved,
     KotobaError,
     NotFound,
@@ -171,6 +172,8 @@ class Merges:
                 await asyncio.sleep(0)
             try:
                 sent.append((one, self._item(one, owners)))
+            except CutOff as error:
+                one.outcome = error
             except RetryError as error:
                 one.timeout_error = error
                 hindered.append(one)

@@ -30,3 +30,12 @@ def test_a_connected_majority_keeps_serving(schedule, nodes, seed):
 @pytest.mark.parametrize("seed", range(6))
 def test_reads_in_flight_at_a_server_that_is_cut_off_may_be_retried(seed, nodes):
     play(seed, broken_links.cut_off_waiting_reads, nodes=nodes)
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_a_server_that_is_cut_off_refuses_every_kind_of_request_at_once(nodes):
+    play(0, broken_links.ask_a_cut_off_server, nodes=nodes)
+
+
+def test_the_outcome_is_unknown_if_a_server_is_cut_off_after_declaring_a_constraint():
+    play(0, broken_links.cut_off_during_a_build)

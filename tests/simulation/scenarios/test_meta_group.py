@@ -10,9 +10,9 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
-from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
+from cluster_core.errors import ClockCeiling, CutOff, NoLeader, OutcomeUnknown
 from cluster_core.replication.methods import EMPTY, Method
-from cluster_core.replication.router import confirm
+from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import leading, set_links, settle
@@ -85,7 +85,14 @@ def test_a_meta_leader_without_peers_answers_in_time() -> None:
 
 
 @pytest.mark.slow
-def test_a_command_without_a_majority_fails_definitely() -> None:
+@pytest.mark.parametrize(
+    ("error", "message"),
+    [(CutOff, "reaches only 1"), (NoLeader, "needs a majority of the servers")],
+)
+def test_a_command_without_a_majority_fails_definitely(monkeypatch, error, message) -> None:
+    if error is NoLeader:  # the server has not noticed the outage
+        monkeypatch.setattr(Router, "require_quorum", lambda self, group=None: None)
+
     async def scenario(world: World) -> None:
         await settle(world)
         left, *others = world.nodes
@@ -96,7 +103,7 @@ def test_a_command_without_a_majority_fails_definitely() -> None:
         async def declare(cluster: KotobaCluster) -> None:
             await cluster.declare_index("Person", "name", timeout_ms=500)
 
-        with pytest.raises(NoLeader, match="needs a majority of the servers"):
+        with pytest.raises(error, match=message):
             await left.ask(declare)
 
     play(1, scenario)

@@ -7,15 +7,20 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from functools import partial
 from itertools import combinations, pairwise, permutations
 from typing import Any
 
+from cluster_core.catalog.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import NodeId
-from cluster_core.errors import RetryError
+from cluster_core.errors import OutcomeUnknown, RetryError
+from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeNode
+from cluster_core.graph.requests.operations import BatchOperation, CreateEdge
 from cluster_core.replication.relay import STABLE_S
 from tests.simulation.checks.invariants.availability import (
     GRACE_S,
+    refuse_requests,
     require_service,
     serve_requests,
 )
@@ -24,6 +29,7 @@ from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import (
     at_home,
     at_rest,
+    held,
     leading,
     read,
     replica_of,
@@ -34,7 +40,9 @@ from tests.simulation.schedules.steps import (
 )
 
 __all__ = [
+    "ask_a_cut_off_server",
     "catch_up_through_a_tunnel",
+    "cut_off_during_a_build",
     "cut_off_waiting_reads",
     "isolate_a_server",
     "keep_a_chain",
@@ -162,6 +170,67 @@ async def cut_off_waiting_reads(world: World) -> None:
     assert not final, f"reads end with errors that are not retried: {final}"
     await asyncio.gather(writing, return_exceptions=True)
     await at_rest(world, watch)
+
+
+async def ask_a_cut_off_server(world: World) -> None:
+    """Keyed operations, catalog commands and the other kinds of request are refused at once."""
+    vertices = list((await at_home(world)).values())
+    node = world.random.choice(world.nodes)
+    for text in (
+        "CREATE CONSTRAINT FOR (n:User) REQUIRE n.name IS UNIQUE",
+        "CREATE FULLTEXT INDEX names FOR (n:User) ON EACH [n.name]",
+    ):
+        await node.ask(partial(KotobaCluster.execute_cypher, statement=text))
+    set_links(world, node, *(other for other in world.nodes if other is not node), cut=True)
+    await asyncio.sleep(GRACE_S)
+    merge = FindingOperation(MergeNode(label="User", key={"name": "a"}))
+    edges = [BatchOperation(CreateEdge("TO", *ends)) for ends in pairwise(vertices)] * 20
+
+    async def batch(cluster: KotobaCluster, operations: list[Any]) -> None:
+        raise (await cluster.execute_batch(operations))[-1]
+
+    async def transaction(cluster: KotobaCluster) -> None:
+        opened = cluster.begin_cypher()
+        await opened.run("CREATE (:User {name: 'b'})")
+        await opened.commit()
+
+    requests = {
+        "a merge": lambda cluster: cluster.execute_operation(merge),
+        "a merge in a batch": lambda cluster: batch(cluster, [merge]),
+        "a merge in a transaction": lambda cluster: cluster.execute_transaction([merge]),
+        "a batch of edges": lambda cluster: batch(cluster, edges),
+        "an explicit transaction": transaction,
+        "a new index": lambda cluster: cluster.declare_index("User", "age"),
+        "the list of indexes": lambda cluster: cluster.indexes(),
+        "a new API key": lambda cluster: cluster.create_key("root", "admin", bytes(32)),
+        "the list of pins": lambda cluster: cluster.pins(),
+    }
+    for text in (
+        "SHOW INDEXES",
+        "DROP INDEX names",
+        "MERGE (:User {name: 'c'})",
+        "UNWIND [1, 2] AS n CALL (n) { CREATE (:Thing {n: n}) } IN TRANSACTIONS",
+        "CALL db.index.fulltext.queryNodes('names', 'a')",
+        "CALL db.labels()",
+    ):
+        requests[text] = partial(KotobaCluster.execute_cypher, statement=text)
+    await refuse_requests(world, requests, node)
+
+
+async def cut_off_during_a_build(world: World) -> None:
+    """A constraint that was declared is not reported as "not executed"."""
+    await at_home(world)
+    node = world.random.choice(world.nodes)
+    text = "CREATE CONSTRAINT FOR (n:User) REQUIRE n.name IS UNIQUE"
+    with held(IndexTable, "current") as polls:
+        creating = asyncio.ensure_future(node.ask(lambda cluster: cluster.execute_cypher(text)))
+        await asyncio.sleep(1)
+        assert polls, "the schedule interrupts no build"
+        set_links(world, node, *(other for other in world.nodes if other is not node), cut=True)
+        await asyncio.sleep(GRACE_S)
+    (outcome,) = await asyncio.gather(creating, return_exceptions=True)
+    assert isinstance(outcome, OutcomeUnknown), repr(outcome)
+    assert "was declared" in outcome.detail
 
 
 async def send_numbered_frames(world: World) -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
@@ -14,7 +14,7 @@ from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index
-from cluster_core.errors import NotFound, OutcomeUnknown, Terminated
+from cluster_core.errors import CutOff, NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
@@ -125,7 +125,8 @@ class Schema:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
             await asyncio.sleep(POLL_INTERVAL_S)
-            current = await self._table.current(declared, deadline)
+            with _after_declaring():
+                current = await self._table.current(declared, deadline)
         return None
 
     async def _await_small_build(self, declared: IndexDefinition, deadline: float) -> None:
@@ -136,8 +137,9 @@ class Schema:
 
     async def _undo(self, declared: IndexDefinition, deadline: float) -> bool:
         """Drop an index unless it is ready, and so relied on. Return True if it is gone."""
-        await self._table.cancel_build(declared, deadline)
-        return await self._table.current(declared, deadline) is None
+        with _after_declaring():
+            await self._table.cancel_build(declared, deadline)
+            return await self._table.current(declared, deadline) is None
 
     async def drop(self, index: Index, deadline: float) -> bool:
         with suppress(NotFound):
@@ -164,6 +166,15 @@ def build_progress(indexes: Iterable[Index]) -> str:
     what = f"index {building[0].name}" if len(building) == 1 else f"{len(building):,} indexes"
     percent = sum(one.population_percent for one in building) / len(building)
     return f"Building {what}: {percent:.1f}%"
+
+
+@contextmanager
+def _after_declaring() -> Iterator[None]:
+    """Guard the steps after a declaration, whose errors must not claim that nothing happened."""
+    try:
+        yield
+    except CutOff:
+        raise OutcomeUnknown("the constraint was declared before this server was cut off") from None
 
 
 def _creation_failed(cause: str) -> SchemaError:

@@ -8,8 +8,8 @@ that nothing was executed.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
-from typing import Final
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest
@@ -19,7 +19,7 @@ from cluster_core.scan.plan import Get
 from cluster_core.server.health import readiness_of
 from tests.simulation.harness.world import SimNode, World
 
-__all__ = ["GRACE_S", "majority_of", "require_service", "serve_requests"]
+__all__ = ["GRACE_S", "majority_of", "refuse_requests", "require_service", "serve_requests"]
 
 GRACE_S: Final = 10.0
 
@@ -70,15 +70,19 @@ async def serve_requests(world: World, vertices: Sequence[Digest], at: Collectio
         assert readiness_of(node.cluster.observed).is_ready, f"{node.name} is not ready"
 
 
-async def _refuse_requests(world: World, vertices: Sequence[Digest], node: SimNode) -> None:
-    for name, request in _requests(vertices).items():
+async def refuse_requests(world: World, requests: Mapping[str, Any], node: SimNode) -> None:
+    faults = []
+    for name, request in requests.items():
         began, outcome = world.loop.time(), None
         try:
             await node.ask(request)
         except KotobaError as error:
             outcome = error
-        assert isinstance(outcome, Unavailable), f"{node.name} answers {name} with {outcome!r}"
-        assert world.loop.time() - began < _AT_ONCE_S, f"{node.name} keeps {name} waiting"
+        if not isinstance(outcome, Unavailable):
+            faults.append(f"{node.name} answers {name} with {outcome!r}")
+        if world.loop.time() - began >= _AT_ONCE_S:
+            faults.append(f"{node.name} keeps {name} waiting")
+    assert not faults, "\n".join(faults)
 
 
 async def require_service(world: World, vertices: Sequence[Digest], seconds: float) -> None:
@@ -89,7 +93,7 @@ async def require_service(world: World, vertices: Sequence[Digest], seconds: flo
         await serve_requests(world, vertices, serving)
         for node in world.nodes:
             if node.alive and node not in serving:
-                await _refuse_requests(world, vertices, node)
+                await refuse_requests(world, _requests(vertices), node)
         await asyncio.sleep(_EVERY_S)
     assert _terms(serving) == before, "leaderships are flapping"
 
