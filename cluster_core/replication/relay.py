@@ -273,6 +273,8 @@ class Relay:
             self._refuse(packet)
         elif packet.step is _Step.DATA:
             tunnel.heard_at = self._looks
+            if peer not in self.direct:
+                tunnel.held.clear()  # they came over a half-open link, and predate this packet
             if packet.frame:
                 self._endpoint.on_frames(peer, [packet.frame])
         elif packet.step is _Step.SWITCH and peer in self.direct:

@@ -66,3 +66,24 @@ def test_frames_of_the_end_that_closes_a_tunnel_first_are_not_lost():
     b.relay.on_peer_down("c")
 
     assert b.events == ["c down", "a down", "a up", b"request"]
+
+
+def test_a_frame_on_a_half_open_link_does_not_arrive_after_those_of_the_tunnel():
+    a, b, c = map(Server, "abc")
+    connect(a, c)
+    connect(b, c)
+    a.relay.look()
+    a.deliver_to(c)
+    c.deliver_to(b)
+    a.relay.send("b", b"first")
+    a.deliver_to(b)
+    b.deliver_to(c)
+    c.deliver_to(a)
+    a.relay.send("b", b"second")
+    a.deliver_to(c)
+    c.deliver_to(b)
+
+    connect(a, b)
+    b.relay.on_peer_down("c")
+
+    assert [event for event in b.events if isinstance(event, bytes)] == [b"second"]
