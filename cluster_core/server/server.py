@@ -195,8 +195,7 @@ class Server:
         self._wire_cleanup(recovery)
         self._wire_restores(meta)
         self._wire_standby(meta, other_cluster)
-        self.ready_servers = ReadyServers(self.rpc, self.member_directory, is_ready)
-        self._wire_housekeeping()
+        self._wire_housekeeping(is_ready)
 
     # Wiring, in the order of construction.
 
@@ -598,7 +597,8 @@ class Server:
             on_change=self.events.standby_changed,
         )
 
-    def _wire_housekeeping(self) -> None:
+    def _wire_housekeeping(self, is_ready: Callable[[], bool]) -> None:
+        self.ready_servers = ReadyServers(self.rpc, self.member_directory, is_ready)
         self.housekeeping = Housekeeping(
             self.node_id,
             self.config.raft,
