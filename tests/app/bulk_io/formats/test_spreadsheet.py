@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 import zipfile
 
 import pytest
@@ -11,8 +12,11 @@ from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.bulk_io.planning.inputs import sources_of
 from tests.app.bulk_io.formats.reading import graph, properties, read, refusal, tagged
 
-DATE, TIME, DURATION = 1, 2, 3
-STYLES = "".join(f'<xf numFmtId="{number}"/>' for number in (0, 22, 21, 46))
+DATE, TIME, DURATION, DAY, KANJI_DAY = 1, 2, 3, 4, 5
+FORMATS = (0, 22, 21, 46, 164, 31)
+DAY_CODE = r"[$-409]d\ mmmm\ yyyy;@"
+STYLES = "".join(f'<xf numFmtId="{number}"/>' for number in FORMATS)
+CODES = f'<numFmts><numFmt numFmtId="164" formatCode="{DAY_CODE}"/></numFmts>'
 
 
 def cell(value):
@@ -36,18 +40,19 @@ def zipped(path, members):
 
 @pytest.fixture
 def xlsx(tmp_path):
-    def save(*, name="book.xlsx", after="", shared="", **sheets):
+    def save(*, name="book.xlsx", after="", shared="", is_1904=False, **sheets):
         related = '<Relationship Id="{}" Type="{}" Target="{}"/>'.format
         schema = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
         root = related("r", f"{schema}/officeDocument", "xl/workbook.xml")
         links = "".join(related(n, f"{schema}/worksheet", f"worksheets/{n}.xml") for n in sheets)
         states = {n: "hidden" if n == "Hidden" else "visible" for n in sheets}
         listed = "".join(f'<sheet name="{n}" state="{states[n]}" r:id="{n}"/>' for n in sheets)
+        book = f'<workbookPr date1904="{is_1904:d}"/><sheets>{listed}</sheets>'
         members = {
             "_rels/.rels": f"<Relationships>{root}</Relationships>",
-            "xl/workbook.xml": f'<workbook xmlns:r="{schema}"><sheets>{listed}</sheets></workbook>',
+            "xl/workbook.xml": f'<workbook xmlns:r="{schema}">{book}</workbook>',
             "xl/_rels/workbook.xml.rels": f"<Relationships>{links}</Relationships>",
-            "xl/styles.xml": f"<styleSheet><cellXfs>{STYLES}</cellXfs></styleSheet>",
+            "xl/styles.xml": f"<styleSheet>{CODES}<cellXfs>{STYLES}</cellXfs></styleSheet>",
             "xl/sharedStrings.xml": f"<sst><si><t>{shared}</t></si></sst>",
         }
         for sheet, rows in sheets.items():
@@ -184,11 +189,95 @@ def test_text_with_the_suffix_of_a_workbook_is_csv(tmp_path):
     assert properties(tmp_path / "a.xls") == [{"a": "1", "b": "2"}]
 
 
+def record(kind, layout="", *values):
+    return struct.pack(f"<HH{layout}", kind, struct.calcsize(f"<{layout}"), *values)
+
+
+def xls(path, cells, *, is_1904=False, padding=0):
+    """Write a compound file with one sheet, whose header is ``x``. ``cells`` are BIFF records."""
+    head = record(0x809, "HH12x", 0x600, 5) + record(0x22, "H", is_1904)
+    head += record(0x41E, f"HHx{len(DAY_CODE)}s", 164, len(DAY_CODE), DAY_CODE.encode())
+    head += b"".join(record(0xE0, "2xH16x", number) for number in FORMATS)
+    head += record(0x85, "I2xBxc", len(head) + 17, 1, b"A") + record(0x0A)
+    sheet = record(0x809, "HH12x", 0x600, 16) + record(0x204, "6xHxc", 1, b"x") + b"".join(cells)
+    stream = (head + sheet + record(0x0A)).ljust(padding, b"\0")
+    end, count = 0xFFFF_FFFE, -(-len(stream) // 512)
+
+    def table(*numbers):
+        return struct.pack(f"<{len(numbers)}I", *numbers).ljust(512, b"\xff")
+
+    def entry(name, kind, child, first, size):
+        text = name.encode("utf-16-le")
+        return struct.pack("<64sHBxiii36xIQ", text, len(text) + 2, kind, -1, -1, child, first, size)
+
+    is_small = len(stream) < 4096  # Then it is in sectors of 64 bytes, inside the root's stream.
+    entries = entry("Root Entry", 5, 1, 3 if is_small else end, 512 * count * is_small)
+    entries += entry("Workbook", 2, -1, 0 if is_small else 3, len(stream))
+    header = bytes.fromhex("d0cf11e0a1b11ae1") + struct.pack(
+        "<16x5H10x8I", 0x3E, 3, 0xFFFE, 9, 6, 1, 1, 0, 4096, 2, 1, end, 0
+    )
+    sectors = [
+        header + table(0)[:436],
+        table(end - 1, end, end, *range(4, 3 + count), end),
+        entries.ljust(512, b"\0"),
+        table(*range(1, -(-len(stream) // 64)), end),
+        stream.ljust(512 * count, b"\0"),
+    ]
+    path.write_bytes(b"".join(sectors))
+    return path
+
+
+@pytest.mark.parametrize(
+    ("is_1904", "style", "serial", "expected"),
+    [
+        (False, DAY, -40346, tagged("date", "1789-07-13")),
+        (False, DATE, -1.25, tagged("localdatetime", "1899-12-28T18:00")),
+        (False, DAY, 1, tagged("date", "1900-01-01")),
+        (False, DAY, 59, tagged("date", "1900-02-28")),
+        (False, DAY, 61, tagged("date", "1900-03-01")),
+        (False, KANJI_DAY, 45352, tagged("date", "2024-03-01")),
+        (False, TIME, 0, tagged("localtime", "00:00")),
+        (True, DAY, 0, tagged("date", "1904-01-01")),
+        (True, DAY, -1, tagged("date", "1903-12-31")),
+        (True, DAY, 60, tagged("date", "1904-03-01")),
+        (False, DAY, 0, "0 January 1900 is not a date"),
+        (False, DAY, 60, "29 February 1900 exists only in Excel"),
+        (False, DAY, -700_000, "day -700000 is not in the years 1 to 9999"),
+        (True, TIME, -0.25, "the time is negative; format it as a duration, [h]:mm"),
+    ],
+)
+def test_dates_around_the_epochs(xlsx, tmp_path, is_1904, style, serial, expected):
+    rows = [f"x: {expected}" if isinstance(expected, str) else {"x": expected}]
+    assert properties(xlsx(A=[["x"], [(style, serial)]], is_1904=is_1904)) == rows
+    cells = [record(0x203, "3Hd", 1, 0, style, serial)]
+    cells += [record(0x27E, "3Hi", 2, 0, style, int(100 * serial) << 2 | 3)]
+    assert properties(xls(tmp_path / "a.xls", cells, is_1904=is_1904)) == 2 * rows
+
+
+@pytest.mark.parametrize("padding", [0, 5_000])
+def test_an_error_cell_of_xls_fails_its_row(tmp_path, padding):
+    cells = [
+        record(0x205, "3HBB", 1, 0, 0, 1, 0),
+        record(0x205, "3HBB", 2, 0, 0, 0x07, 1),
+        record(0x205, "3HBB", 3, 0, 0, 0x2A, 1),
+        record(0x06, "3HBxB3xH6xH2B", 4, 0, 0, 2, 0x17, 0xFFFF, 2, 0x1C, 0x17),
+    ]
+    path = xls(tmp_path / "a.xls", cells, padding=padding)
+    assert properties(path) == [{"x": True}, "x: #DIV/0!", "x: #REF!"]
+
+
+def test_a_duration_out_of_range_is_refused(xlsx):
+    assert "row 2 has a date or duration out of range" in refusal(
+        xlsx(A=[["x"], [(DURATION, 1e12)]])
+    )
+
+
 def ods(path, gap):
     text = '<table:table-cell office:value-type="string" {}><text:p>{}</text:p></table:table-cell>'
     rows = [
         text.format("", "n"),
         '<table:table-cell office:value-type="float" office:value="7"/>',
+        '<table:table-cell office:value-type="date" office:date-value="1789-07-14"/>',
         text.format('office:string-value="" calcext:value-type="error"', "#REF!"),
     ]
     head, *rest = (f"<table:table-row>{row}</table:table-row>" for row in rows)
@@ -201,5 +290,6 @@ def ods(path, gap):
 
 
 def test_an_opendocument_sheet_is_read(tmp_path):
-    assert properties(ods(tmp_path / "a.ods", gap=2)) == [{"n": 7}, "n: #REF!"]
+    old = {"n": tagged("date", "1789-07-14")}
+    assert properties(ods(tmp_path / "a.ods", gap=2)) == [{"n": 7}, old, "n: #REF!"]
     assert "almost empty" in refusal(ods(tmp_path / "b.ods", gap=10**9))

@@ -1,7 +1,8 @@
 """A streaming scan of xlsx and ods files, before calamine loads them.
 
 calamine allocates the whole rectangle around a sheet's values, aborts the process if that fails,
-and returns error cells as empty. The scan measures the rectangle and finds those cells.
+returns error cells as empty, and misreads some dates. The scan measures the rectangle and finds
+those cells.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import re
 import zipfile
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from pathlib import Path
@@ -17,6 +19,7 @@ from typing import Final, TypeAlias
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import ANY_RATIO_BYTES, RATIO_MAX, READ_ERRORS
+from kotoba_server.cli.bulk_io.formats.sheet_dates import Correction, DateStyles
 from kotoba_server.cli.bulk_io.formats.xml_stream import local_name, new_parser, parsed_pieces
 
 __all__ = ["Scan", "column_letters", "scan"]
@@ -34,24 +37,24 @@ _Start: TypeAlias = Callable[[str, dict[str, str]], None]
 
 @dataclass(slots=True)
 class Scan:
-    """The extent of a sheet, and its unusable cells. Rows and columns count from 0."""
+    """The extent of a sheet, and its misread cells. Rows and columns count from 0."""
 
     name: str
     rows: int = 0
     columns: int = 0
     values: int = 0
     text: int = 0
-    errors: dict[int, dict[int, str]] = field(default_factory=dict)
+    corrections: dict[int, dict[int, Correction]] = field(default_factory=dict)
 
     def add(self, row: int, column: int, count: int = 1) -> None:
         self.values += count
         if row >= self.rows or column >= self.columns:
             self.rows, self.columns = max(self.rows, row + 1), max(self.columns, column + 1)
 
-    def fail(self, row: int, column: int, why: str) -> None:
+    def correct(self, row: int, column: int, value: Correction) -> None:
         self.add(row, column, 0)
-        if why != "#N/A":  # It is the spreadsheet's null.
-            self.errors.setdefault(row, {})[column] = why or "the cell holds an error"
+        if value != "#N/A":  # It is the spreadsheet's null.
+            self.corrections.setdefault(row, {})[column] = value or "the cell holds an error"
 
     def require_loadable(self) -> None:
         cells = self.rows * self.columns
@@ -120,14 +123,36 @@ def _xlsx(archive: zipfile.ZipFile) -> dict[str, Scan]:
     related = _elements(archive, "xl/_rels/workbook.xml.rels", "Relationship")
     members = {one["Id"]: normpath(join("/xl", one["Target"]))[1:] for one in related}
     long_texts = _long_texts(archive) if "xl/sharedStrings.xml" in archive.namelist() else {}
-    sheets = {}
+    sheets, styles = {}, _date_styles(archive)
     for one in _elements(archive, "xl/workbook.xml", "sheet"):
         sheets[one["name"]] = sheet = Scan(one["name"])
         if one.get("id"):
-            cells = _XlsxCells(sheet, long_texts)
+            cells = _XlsxCells(sheet, long_texts, styles)
             _parse(archive, members[one["id"]], cells.start, cells.text)
             cells.finish()
     return sheets
+
+
+def _date_styles(archive: zipfile.ZipFile) -> DateStyles:
+    styles: list[int] = []
+    codes: dict[int, str] = {}
+    section = ""
+
+    def start(name: str, attributes: dict[str, str]) -> None:
+        nonlocal section
+        tag, number = local_name(name), attributes.get("numFmtId", "")
+        if tag in ("numFmts", "cellStyleXfs", "cellXfs", "dxfs"):
+            section = tag
+        elif (section, tag) == ("cellXfs", "xf"):
+            styles.append(int(number) if number.isdecimal() else 0)
+        elif (section, tag) == ("numFmts", "numFmt") and number.isdecimal():
+            codes[int(number)] = attributes.get("formatCode", "")
+
+    if "xl/styles.xml" in map(str.lower, archive.namelist()):
+        _parse(archive, "xl/styles.xml", start)
+    settings = _elements(archive, "xl/workbook.xml", "workbookPr")
+    is_1904 = any(setting.get("date1904") in ("1", "true") for setting in settings)
+    return DateStyles(styles, codes, is_1904=is_1904)
 
 
 def _long_texts(archive: zipfile.ZipFile) -> dict[str, int]:
@@ -146,17 +171,17 @@ def _long_texts(archive: zipfile.ZipFile) -> dict[str, int]:
 
 
 class _XlsxCells:
-    def __init__(self, sheet: Scan, long_texts: dict[str, int]) -> None:
-        self._sheet, self._long_texts = sheet, long_texts
+    def __init__(self, sheet: Scan, long_texts: dict[str, int], styles: DateStyles) -> None:
+        self._sheet, self._long_texts, self._styles = sheet, long_texts, styles
         self._row = self._column = -1
-        self._tag = self._type = self._value = ""
+        self._tag = self._type = self._style = self._value = ""
         self._has_formula = False
 
     def start(self, name: str, attributes: dict[str, str]) -> None:
         self._tag = tag = local_name(name)
         if tag == "c":
             self.finish()
-            self._type = attributes.get("t", "n")
+            self._type, self._style = attributes.get("t", "n"), attributes.get("s", "0")
             self._column += 1
             if place := attributes.get("r"):
                 letters = place.rstrip("0123456789")
@@ -180,9 +205,14 @@ class _XlsxCells:
         if self._type == "s":
             self._sheet.text += self._long_texts.get(self._value, 0)
         elif self._type == "e":
-            self._sheet.fail(self._row, self._column, self._value)
+            self._sheet.correct(self._row, self._column, self._value)
         elif self._type == "n" and self._has_formula and not self._value:
-            self._sheet.fail(self._row, self._column, _NO_RESULT)
+            self._sheet.correct(self._row, self._column, _NO_RESULT)
+        elif self._type == "n" and self._value:
+            with suppress(ValueError):
+                correction = self._styles.correction(int(self._style), float(self._value))
+                if correction is not None:
+                    self._sheet.correct(self._row, self._column, correction)
         self._type, self._value, self._has_formula = "", "", False
 
 
@@ -221,4 +251,4 @@ class _Ods:
             self._sheet.require_loadable()
             for row in self._rows:
                 for column in self._columns:
-                    self._sheet.fail(row, column, piece.strip()[:40])
+                    self._sheet.correct(row, column, piece.strip()[:40])

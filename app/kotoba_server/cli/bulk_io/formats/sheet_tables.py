@@ -96,6 +96,8 @@ def _warnings(fields: Sequence[_Field]) -> Iterator[str]:
         is_untyped = column.role == "property" and column.kind is None
         if is_untyped and str in types and types - {str, BadValue}:
             yield f"column {name!r} mixes text with other values; --map can give it one type"
+        if column.role != "ignore" and time in types and types & {date, datetime}:
+            yield f"column {name!r} mixes dates with times of day, which may be 0 January 1900"
 
 
 def _is_number(cell: Any) -> bool:

@@ -18,9 +18,11 @@ from python_calamine import (
 
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream
+from kotoba_server.cli.bulk_io.formats.sheet_dates import Correction
 from kotoba_server.cli.bulk_io.formats.sheet_scan import Scan, scan
 from kotoba_server.cli.bulk_io.formats.sheet_tables import SheetRow, table_of
 from kotoba_server.cli.bulk_io.formats.typed_cells import require_no_gzip
+from kotoba_server.cli.bulk_io.formats.xls_scan import scan_xls
 from kotoba_server.cli.bulk_io.model.columns import BadValue
 from kotoba_server.cli.bulk_io.model.content import Table
 from kotoba_server.cli.bulk_io.model.sources import Source
@@ -33,7 +35,7 @@ _PROTECTED: Final = "the workbook is protected by a password; save it without on
 
 class _Sheet(NamedTuple):
     cells: CalamineSheet
-    errors: dict[int, dict[int, str]]
+    corrections: dict[int, dict[int, Correction]]
     notes: list[str]
 
 
@@ -52,9 +54,14 @@ def _load(path: Path, stamp: object, name: str | None) -> _Sheet:
         try:
             with CalamineWorkbook.from_filelike(raw) as book:
                 chosen, notes = _choose(path, book, scans, name)
-                found = scans.get(chosen) or Scan(chosen)
-                found.require_loadable()
-                return _Sheet(book.get_sheet_by_name(chosen), found.errors, notes)
+                if found := scans.get(chosen):
+                    found.require_loadable()
+                elif not scans:
+                    found = scan_xls(path.read_bytes(), chosen, book.sheet_names.index(chosen))
+                if found is None:
+                    notes.append("the file is irregular, so errors and dates before 1900 go unseen")
+                corrections = found.corrections if found else {}
+                return _Sheet(book.get_sheet_by_name(chosen), corrections, notes)
         except CalamineError as error:
             raw.seek(0)
             if isinstance(error, PasswordError) or _ENCRYPTED in raw.read():
@@ -98,16 +105,19 @@ def _rows(sheet: _Sheet, raw: Stream, size: int) -> Iterator[SheetRow]:
     if sheet.cells.start is None or sheet.cells.end is None:
         return
     left, (last, right) = sheet.cells.start[1], sheet.cells.end
-    width = 1 + max([right, *(max(row) for row in sheet.errors.values())])
+    width = 1 + max([right, *(max(row) for row in sheet.corrections.values())])
     merged = sorted(sheet.cells.merged_cell_ranges or (), reverse=True)
     above: dict[int, tuple[int, object]] = {}
     """For a column inside merged cells, their last row and their value."""
     rows = sheet.cells.iter_rows()
-    for number in range(1 + max([last, *sheet.errors])):
-        cells: list[object] = [*[""] * left, *next(rows, ())]
+    for number in range(1 + max([last, *sheet.corrections])):
+        try:
+            cells: list[object] = [*[""] * left, *next(rows, ())]
+        except OverflowError:
+            raise Unreadable(f"row {number + 1} has a date or duration out of range") from None
         cells += [""] * (width - len(cells))
-        for column, why in sheet.errors.get(number, {}).items():
-            cells[column] = BadValue(why)
+        for column, known in sheet.corrections.get(number, {}).items():
+            cells[column] = BadValue(known) if isinstance(known, str) else known
         if not any(type(cell) is not str or cell.strip() for cell in cells):
             continue
         for column, (until, value) in above.items():
