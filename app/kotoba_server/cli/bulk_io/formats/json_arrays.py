@@ -14,9 +14,11 @@ from typing import Final
 from cluster_core.csv_input.errors import Unreadable
 from cluster_core.csv_input.unpacking import Stream, unpacked
 from kotoba_server.cli.bulk_io.formats.json_stream import JsonStream
-from kotoba_server.cli.bulk_io.formats.node_link import node_link_batches
+from kotoba_server.cli.bulk_io.formats.node_link import find_id_key, node_link_batches
+from kotoba_server.cli.bulk_io.formats.signatures import head_of, is_cytoscape_list
 from kotoba_server.cli.bulk_io.model.content import Document, Documents, Graph
-from kotoba_server.cli.bulk_io.model.sources import Source
+from kotoba_server.cli.bulk_io.model.headers import declared_ids
+from kotoba_server.cli.bulk_io.model.sources import Kind, Source
 
 __all__ = ["check_syntax", "holds_both", "read"]
 
@@ -47,6 +49,8 @@ class _Layout:
 
 
 def read(source: Source, raw: Stream) -> Documents | Graph:
+    if "data" not in source.columns and is_cytoscape_list(head_of(source.path)):
+        raise Unreadable("it is Cytoscape JSON in one list; group the elements as nodes and edges")
     layout = _layout(source.path, source.stamp, source.options.encoding)
     stream = JsonStream(unpacked(raw, refuse_bombs=False), source.options.encoding)
     if layout is None or (layout.is_flat and not layout.arrays):
@@ -55,8 +59,11 @@ def read(source: Source, raw: Stream) -> Documents | Graph:
         return Documents(stream.top_level_documents())
     if source.part is None and (graph := layout.graph()):
         documents = _documents(stream, graph[source.kind])
-        notes = ["node-link form", *_skipped(layout, *graph.values())]
-        return Graph(node_link_batches(source, documents), notes)
+        declared = tuple(declared_ids(source).items())
+        key = _id_key(source.path, source.stamp, source.options.encoding, declared)
+        by = "" if key == "id" else f", with nodes named by {repr(key) if key else 'position'}"
+        notes = [f"node-link form{by}", *_skipped(layout, *graph.values())]
+        return Graph(node_link_batches(source, documents, key), notes)
     keys = _chosen(source, layout)
     return Documents(_documents(stream, keys), [f"array {_name(keys)!r}", *_skipped(layout, keys)])
 
@@ -87,6 +94,22 @@ def _layout(path: Path, _stamp: object, encoding: str | None) -> _Layout | None:
             stream.skip_items()
             layout = None
         return layout
+
+
+@lru_cache(maxsize=64)
+def _id_key(
+    path: Path, stamp: object, encoding: str | None, declared: tuple[tuple[str, bool], ...]
+) -> str | None:
+    layout = _layout(path, stamp, encoding)
+    assert layout is not None
+    graph = layout.graph() or {}
+
+    def documents(kind: Kind) -> Iterator[Document]:
+        with path.open("rb") as raw:
+            stream = JsonStream(unpacked(raw, refuse_bombs=False), encoding)
+            yield from _documents(stream, graph[kind])
+
+    return find_id_key(documents, dict(declared))
 
 
 def _survey(stream: JsonStream, outer: _Keys, layout: _Layout) -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import csv
 import json
 import re
+from collections import Counter
 from pathlib import Path
 from typing import Final
 
@@ -13,13 +15,18 @@ from cluster_core.csv_input.unpacking import READ_ERRORS, unpacked
 __all__ = [
     "head_of",
     "is_apoc",
+    "is_cytoscape_list",
+    "is_delimited",
+    "is_edge_list",
     "is_graphml",
     "is_json",
     "is_json_lines",
+    "is_matrix_market",
     "is_workbook",
     "starts_line",
     "text_of",
     "unsupported",
+    "unsupported_by_hint",
 ]
 
 _HEAD_BYTES: Final = 64 << 10
@@ -35,6 +42,10 @@ _JSON_LINES: Final = re.compile(r'\{[ \t]*"[^\r\n]*\}[ \t]*[\r\n]\s*\{')
 _APOC_PREFIX: Final = re.compile(
     r'\[\s*|\{\s*(?:"nodes"\s*:\s*(?:\[\s*\]|\{\s*\})\s*,\s*)?"(?:nodes|rels)"\s*:\s*'
     r'(?:\[|\{\s*"[^"]*"\s*:)\s*|'
+)
+_CYTOSCAPE_LIST: Final = re.compile(
+    r'(\{\s*"elements"\s*:\s*)?\[\s*\{\s*("group"\s*:\s*"(nodes|edges)"\s*,\s*)?"data"\s*:\s*\{\s*'
+    r'"(id|source)"'
 )
 _APOC_NODE: Final = re.compile(r'\{"type":"node","id":"[^"]+","(labels|properties)":')
 
@@ -67,7 +78,47 @@ _UNSUPPORTED_XML: Final = {
     "html": "an HTML page; download or save the data itself",
     "gexf": "GEXF; export the graph as GraphML",
     "workbook": "an XML spreadsheet; save it as xlsx",
+    "rdf": "RDF/XML; convert it to CSV",
 }
+_HINTS: Final = (
+    # Suffixes, a pattern for the first line that is no comment, and the format.
+    (".gexf .gephi", "", "GEXF or a Gephi project; export the graph as GraphML"),
+    (".gml", r"graph\s*(\[|$)|Creator\s+\"", "GML; convert it to GraphML"),
+    (
+        ".dot .gv",
+        r"(?i)(strict\s+)?(di)?graph\b[^,;]*\{|digraph\b",
+        "a Graphviz file; convert it to GraphML",
+    ),
+    (".paj .pajek", r"(?i)\*(vertices|network)\b", "a Pajek file; convert it to GraphML"),
+    (".xgmml", "", "XGMML; export the network as GraphML"),
+    (".gdf", r"(?i)nodedef>", "GDF; convert it to GraphML"),
+    (".dl", r"(?i)dl[\s,]+n\s*=|dl$", "a UCINET file; convert it to GraphML"),
+    (".tgf", "", "Trivial Graph Format; convert it to GraphML"),
+    (".sif .cys .cx .cx2", "", "a Cytoscape file; export the network as GraphML or Cytoscape JSON"),
+    (".adjlist", "", "an adjacency list; write it as an edge list"),
+    (".g6 .s6", r">>(graph|sparse)6<<", "graph6; write it as an edge list"),
+    (".dimacs", r"p (edge|sp|col|max|min) \d", "a DIMACS file; write it as an edge list"),
+    (".ttl .trig .n3", r"(?i)@?(prefix\s+[\w.-]*:|base)\s*<", "RDF in Turtle; convert it to CSV"),
+    (".nt .nq", r"(<\S+>|_:\S+)\s+<\S+>\s.*\.$", "RDF in N-Triples; convert it to CSV"),
+    (".rdf .owl", "", "RDF; convert it to CSV"),
+    (
+        ".cypher .cql .cyp",
+        r"(CREATE|MERGE|MATCH) ?\(|CREATE (CONSTRAINT|INDEX)|UNWIND ",
+        "a Cypher script; run it with kotoba cypher",
+    ),
+    (".sql", r"(?i)(CREATE|DROP) TABLE |INSERT INTO ", "an SQL script; export its tables as CSV"),
+    (".dump .backup", "", "a database dump; export Neo4j with APOC, and others as CSV"),
+    (".sqlite .sqlite3 .mdb .accdb .dbf", "", "a database; export its tables as CSV"),
+    (".avro", "", "an Avro file; convert it to Parquet"),
+    (".orc", "", "an ORC file; convert it to Parquet"),
+    (".rds .rda .rdata .sav .dta .sas7bdat", "", "a file of R, SPSS, Stata or SAS; save it as CSV"),
+    (".npy .npz .mat", "", "a NumPy or MATLAB file; save it as CSV or Matrix Market"),
+    (".yaml .yml", "", "YAML; convert it to JSON"),
+)
+_COMMENT: Final = re.compile(r"[#%]|//|/\*|--")
+_NETWORKX_EDGE: Final = re.compile(r"[^{,;]+\s\{('.*)?\}")
+_BARE_EDGE: Final = re.compile(r"(?i)(?!(source|from|src)\b)[^\s,;]+\s[^\s,;]+(\s[-+.\de]+)?")
+_LINES: Final = 200
 
 
 def head_of(path: Path) -> bytes:
@@ -126,6 +177,51 @@ def is_apoc(head: bytes) -> bool:
         case {"type": "relationship", "label": str(), "start": {"id": _}, "end": {"id": _}}:
             return True
     return False
+
+
+def is_cytoscape_list(head: bytes) -> bool:
+    return _CYTOSCAPE_LIST.match(text_of(head)) is not None
+
+
+def is_matrix_market(head: bytes) -> bool:
+    return re.match(r"(?i)%%?MatrixMarket\s", text_of(head)) is not None
+
+
+def _lines(head: bytes) -> list[str]:
+    """Return the first lines that are neither blank nor comments."""
+    lines = (line.strip(" ") for line in re.split(r"[\r\n]+", text_of(head)))
+    return [line for line in lines if line and not _COMMENT.match(line)][:_LINES]
+
+
+def is_edge_list(head: bytes, suffix: str) -> bool:
+    first = "".join(_lines(head)[:1])
+    if suffix == ".edgelist" and _BARE_EDGE.fullmatch(first):
+        return True
+    return _NETWORKX_EDGE.fullmatch(first) is not None
+
+
+def is_delimited(head: bytes) -> bool:
+    """Test whether most lines are single words, or have the same number of several fields."""
+    lines = _lines(head)
+    if not lines or re.search(r"[\0-\x08]", "".join(lines)):
+        return False
+    for delimiter in ",;\t| ":
+        rows = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
+        widths = Counter(map(len, rows))
+        width, count = widths.most_common(1)[0]
+        if 2 * count > widths.total() and (width > 1 or (delimiter == " " and len(widths) == 1)):
+            return True
+    return False
+
+
+def unsupported_by_hint(head: bytes, name: str) -> str | None:
+    """Like :func:`unsupported`, by weaker signs, for a file without a suffix that is imported."""
+    suffix = Path(name.lower().removesuffix(".gz")).suffix
+    first = "".join(_lines(head)[:1])[:1_000]
+    for suffixes, pattern, what in _HINTS:
+        if suffix in suffixes.split() or (pattern and re.match(pattern, first)):
+            return what
+    return None
 
 
 def unsupported(head: bytes) -> str | None:

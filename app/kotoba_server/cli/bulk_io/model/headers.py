@@ -12,7 +12,7 @@ from kotoba_server.cli.bulk_io.model.content import Table
 from kotoba_server.cli.bulk_io.model.notations import Notation
 from kotoba_server.cli.bulk_io.model.sources import BadSource, Kind, ReadOptions, Source
 
-__all__ = ["HEADER_OF", "column_of", "columns_of", "position_key"]
+__all__ = ["HEADER_OF", "column_of", "columns_of", "declared_ids", "position_key"]
 
 _UNNAMED: Final = re.compile(r"|Unnamed: \d+(\.\d+)?")
 """pandas gives such a name to a column that had none."""
@@ -46,6 +46,14 @@ def column_of(source: Source, text: str, key: str | None = None) -> Column:
     if column.role == "id" and source.kind == "edges":  # nothing refers to an edge
         return replace(column, role="property" if column.name else "ignore", space="")
     return column
+
+
+def declared_ids(source: Source) -> dict[str, bool]:
+    """Return True for the columns that ``--map`` makes the ID, and False for ``--map id=id``."""
+    is_id = {name: parse_column(spec).role == "id" for name, spec in source.columns.items()}
+    return {
+        name: is_id[name] for name, spec in source.columns.items() if is_id[name] or spec == name
+    }
 
 
 def _declared(source: Source, text: str, key: str) -> Column:

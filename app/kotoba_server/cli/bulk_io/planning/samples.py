@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from kotoba_server.cli.bulk_io.model.content import Cells, Documents, Graph, Table
-from kotoba_server.cli.bulk_io.model.headers import position_key
+from kotoba_server.cli.bulk_io.model.headers import declared_ids, position_key
 from kotoba_server.cli.bulk_io.model.row_builders import flat_fields
 from kotoba_server.cli.bulk_io.model.rows import BadRow
 from kotoba_server.cli.bulk_io.model.sources import Source
@@ -63,7 +63,9 @@ def field_names(source: Source) -> Iterator[str]:
                 yield from flat_fields(document.value)
     if isinstance(content, Graph):
         yield "id"
-        unmapped = replace(source, columns={}, labels=("_",))  # a label lets untyped edges be read
+        # Only the choice of the id remains. A label lets untyped edges be read.
+        ids = {key: f"{key}:ID" if is_id else key for key, is_id in declared_ids(source).items()}
+        unmapped = replace(source, columns=ids, labels=("_",))
         with closing(Reading(unmapped)) as reading:
             for row in reading:
                 yield from () if isinstance(row, BadRow) else row.properties
