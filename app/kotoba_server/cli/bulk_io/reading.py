@@ -13,6 +13,7 @@ from contextlib import closing, contextmanager
 from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
+from cluster_core.csv_input.unpacking import Stream
 from kotoba_server.cli.bulk_io.formats import module_of
 from kotoba_server.cli.bulk_io.model.content import (
     Batch,
@@ -34,14 +35,14 @@ _BUFFER_BYTES: Final = 16 << 10
 @contextmanager
 def content_of(source: Source) -> Iterator[Content]:
     """Open the file as its format reads it, before any conversion. Raises BadSource."""
-    with _naming(source), source.path.open("rb", _BUFFER_BYTES) as raw:
-        yield module_of(source.format).read(source, raw)
+    with _naming(source), _opened(source) as raw:
+        yield module_of(source).read(source, raw)
 
 
 def holds_both(source: Source) -> bool:
     """Return whether the file has nodes as well as edges. Raises BadSource."""
-    test = getattr(module_of(source.format), "holds_both", None)
-    with _naming(source), source.path.open("rb") as raw:
+    test = getattr(module_of(source), "holds_both", None)
+    with _naming(source), _opened(source) as raw:
         return test is not None and bool(test(source, raw))
 
 
@@ -49,6 +50,13 @@ def check_header(source: Source) -> None:
     """Raise BadSource if reading would fail at the start of the file."""
     with closing(Reading(source)) as reading:
         next(iter(reading), None)
+
+
+def _opened(source: Source) -> Stream:
+    """Open the file. For a folder, the stream is empty and only holds the position."""
+    return io.BufferedReader(
+        io.BytesIO() if source.files else io.FileIO(source.path), _BUFFER_BYTES
+    )
 
 
 @contextmanager
@@ -65,7 +73,7 @@ class Reading:
 
     def __init__(self, source: Source) -> None:
         self._source = source
-        self._raw = io.BufferedReader(io.FileIO(source.path), _BUFFER_BYTES)
+        self._raw = _opened(source)
         self._batches = self._read()
 
     def __iter__(self) -> Iterator[Row]:
@@ -102,7 +110,7 @@ class Reading:
 
     def _read(self) -> Iterator[Batch]:
         with _naming(self._source):
-            yield from self._converted(module_of(self._source.format).read(self._source, self._raw))
+            yield from self._converted(module_of(self._source).read(self._source, self._raw))
 
     def _converted(self, content: Content) -> Iterator[Batch]:
         source = self._source

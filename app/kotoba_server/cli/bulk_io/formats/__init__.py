@@ -18,7 +18,7 @@ from types import ModuleType
 from typing import Final, NamedTuple
 
 from kotoba_server.cli.bulk_io.formats import signatures
-from kotoba_server.cli.bulk_io.model.sources import BadSource
+from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
 
 __all__ = ["FORMATS", "Format", "guess_format", "module_of"]
 
@@ -45,16 +45,20 @@ FORMATS: Final[dict[str, Format]] = {
     "arrow": Format(
         "arrow_ipc", (".arrow", ".arrows", ".feather"), re.compile(rb"ARROW1\0\0|\xff{4}").match
     ),
+    "edgelist": Format("edge_list"),
+    "mtx": Format("matrix_market", (), signatures.is_matrix_market),
 }
 
 
-def module_of(format: str) -> ModuleType:
-    return import_module(f"{__name__}.{FORMATS[format].module}")
+def module_of(source: Source) -> ModuleType:
+    module = "parquet_folders" if source.files else FORMATS[source.format].module
+    return import_module(f"{__name__}.{module}")
 
 
 def guess_format(path: Path) -> str | None:
     """Choose a format by the file's content, or else by its suffix, ignoring ``.gz``.
 
+    With an unknown suffix, text that looks like a table is CSV.
     Raises BadSource for a well-known format that cannot be imported.
     """
     head = signatures.head_of(path)
@@ -68,4 +72,10 @@ def guess_format(path: Path) -> str | None:
         raise BadSource(f"{path} cannot be imported: it is {what}")
     if by_suffix == "spreadsheet" and head and not head.startswith(b"PK"):
         return "csv"  # Many programs offer delimited text as a download for Excel.
-    return by_suffix
+    if by_suffix is not None:
+        return by_suffix
+    if what := signatures.unsupported_by_hint(head, path.name):
+        raise BadSource(f"{path} cannot be imported: it is {what}")
+    if signatures.is_edge_list(head, suffix):
+        return "edgelist"
+    return "csv" if not head or signatures.is_delimited(head) else None

@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Final
 
 from cluster_core.csv_input.errors import Unreadable
@@ -36,6 +36,9 @@ __all__ = ["Layout", "layout_of"]
 _DELIMITERS: Final = ",;\t|"
 _RECORDS: Final = 200
 _SEP: Final = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
+_PERCENT_COMMENT: Final = re.compile(r"%(?: [^,;|\t]*)?\s*$")
+_SPACED_NAMES: Final = re.compile(r"(?i:id) |[a-z]\w*( +[a-z]\w*)+ *[\r\n]")
+"""A header whose spaces separate columns, unlike those in ``Full Name``."""
 _SINGLE_QUOTED: Final = re.compile(r"'[^']*'")
 
 
@@ -61,6 +64,8 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
     skipped = options.skip_lines or 0
     hint = _SEP.fullmatch(head[skipped]) if head[skipped:] else None
     skipped += hint is not None
+    if options.skip_lines is None and source.kind == "edges":  # as in the files of KONECT
+        skipped += len(list(takewhile(_PERCENT_COMMENT.match, head[skipped:])))
     body = "".join(head[skipped:])
     if not source.detects_delimiter:
         delimiter = source.delimiter
@@ -72,10 +77,12 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
     records = _records(body, replace(dialect, skips_spaces=True), skipped)
     if options.comment:
         records = [one for one in records if not one.text.startswith(options.comment)]
-    top, header = _header(source, dialect, records)
+    top, header = _header(source, dialect, records, notes)
     if not is_decoded("".join(header)) or "\0" in "".join(header):
         raise Unreadable(f"the header is {text.why_invalid} text; give --encoding")
     before = skipped if top is None else top.line + top.text.rstrip("\r\n").count("\n")
+    if top is None and source.header is None:  # a bare edge list, perhaps below comments
+        before = records[title_count(records)].line - 1
     if top is not None and "".join(head[skipped : top.line - 1]).strip():
         notes.append(f"skipped the lines above the header in line {top.line} (--skip-lines)")
     rows = _records("".join(head[before:]), dialect, before, len(header))
@@ -120,7 +127,10 @@ def _delimiter(source: Source, body: str) -> str:
     best = max(scores, key=scores.__getitem__)
     if scores[best][1]:
         return best
-    return " " if source.kind == "edges" and _score(source, " ", body)[1] else source.delimiter
+    fit, width = _score(source, " ", body)
+    is_plain_text = not re.search(r"(?i)\.[ct]sv", source.path.name)
+    is_table = source.kind == "edges" or (is_plain_text and fit == 1 and _SPACED_NAMES.match(body))
+    return " " if width and is_table else source.delimiter
 
 
 def _score(source: Source, delimiter: str, body: str) -> tuple[float, int]:
@@ -215,7 +225,7 @@ def _rejoins(
 
 
 def _header(
-    source: Source, dialect: Dialect, records: Sequence[Record]
+    source: Source, dialect: Dialect, records: Sequence[Record], notes: list[str]
 ) -> tuple[Record | None, list[str]]:
     if source.header is not None:
         return None, _given_header(source.header, dialect)
@@ -229,6 +239,9 @@ def _header(
     header = top.fields
     is_mapped = any(name.strip() in source.columns for name in header)
     if not is_told and not is_mapped and looks_like_data(header, rows):
+        if source.kind == "edges" and _is_bare_edge_list(records[: titles + 1]):
+            notes.append("no header, so the columns are source and target (--edge-header)")
+            return None, ["source", "target"]
         names = "source,target" if source.kind == "edges" else "id,name"
         raise Unreadable(
             f"line {top.line} looks like data, not like a header: {top.text.strip()[:60]!r}; name "
@@ -240,6 +253,14 @@ def _header(
     first = header[0].removeprefix("# ")
     is_comment_mark = has_known_name([first]) or (first and " " not in first)  # not "# of items"
     return top, [first, *header[1:]] if is_comment_mark else header
+
+
+def _is_bare_edge_list(records: Sequence[Record]) -> bool:
+    """Test whether the last record is a pair of numbers, with only comments above it."""
+    *above, first = records
+    is_pair = filled(first.fields) == filled(first.fields[:2]) == 2
+    is_first = all(record.text.startswith("#") or not filled(record.fields) for record in above)
+    return is_pair and is_first and all(field.strip().isdecimal() for field in first.fields[:2])
 
 
 def _given_header(text: str, dialect: Dialect) -> list[str]:

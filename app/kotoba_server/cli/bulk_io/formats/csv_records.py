@@ -127,7 +127,10 @@ class RecordReader:
         if line <= self._failing_until:
             return Record(line, text, [], JOINS_ROWS)
         if not (dialect.quote and dialect.quote in text) and "\r" not in text.rstrip("\r\n"):
-            return Record(line, text, dialect.split(text))
+            fields = dialect.split(text)
+            if dialect.delimiter == " " and dialect.skips_spaces and len(fields) != self._width:
+                fields = [*filter(None, fields[:-1]), fields[-1]]  # Spaces align the columns.
+            return Record(line, text, fields)
         taken = [text]
         try:
             fields = next(dialect.parse(self._continued(line, taken)))

@@ -66,6 +66,8 @@ class Source:
     """A key of ``formats.FORMATS``."""
     part: str | None = None
     """The sheet of a workbook, or the array of a JSON object."""
+    files: tuple[Path, ...] = ()
+    """The parts of a Parquet dataset, if ``path`` is its folder."""
     labels: tuple[str, ...] = ()
     header: str | None = None
     """The header of a CSV file that has none."""
@@ -90,13 +92,13 @@ class Source:
 
     @property
     def size(self) -> int:
-        return self.path.stat().st_size
+        return sum(path.stat().st_size for path in self.files or [self.path])
 
     @property
     def stamp(self) -> tuple[int, int, int]:
         """A value that changes when the file is written or replaced."""
-        found = self.path.stat()
-        return found.st_ino, found.st_size, found.st_mtime_ns
+        found = [path.stat() for path in self.files or [self.path]]
+        return found[0].st_ino, self.size, max(status.st_mtime_ns for status in found)
 
     async def identity(self, advanced: Callable[[int], None], size: int | None = None) -> bytes:
         """Hash the file and its options, calling ``advanced`` with the size of each piece.
@@ -117,10 +119,14 @@ class Source:
         hashing = sha256(orjson.dumps(options))
         hashing.update(b"" if self.part is None else orjson.dumps(self.part))
         hashing.update(orjson.dumps(given) if (given := self.options.given()) else b"")
-        with self.path.open("rb") as stream:
-            end = self.size if size is None else size
-            while piece := stream.read(min(_PIECE_BYTES, end - stream.tell())):
-                hashing.update(piece)
-                advanced(len(piece))
-                await asyncio.sleep(0)  # Lets Ctrl-C through between pieces.
+        left = self.size if size is None else size
+        for path in self.files or [self.path]:
+            if self.files:  # The names of its folders are data.
+                hashing.update(bytes(path.parent.relative_to(self.path)))
+            with path.open("rb") as stream:
+                while piece := stream.read(min(_PIECE_BYTES, left)):
+                    hashing.update(piece)
+                    advanced(len(piece))
+                    left -= len(piece)
+                    await asyncio.sleep(0)  # Lets Ctrl-C through between pieces.
         return hashing.digest()

@@ -13,10 +13,10 @@ import io
 import re
 import shlex
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import fields, replace
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
+from glob import iglob
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -26,6 +26,7 @@ from kotoba_server.cli.bulk_io.model.content import Cells, Table
 from kotoba_server.cli.bulk_io.model.sources import BadSource, Kind, ReadOptions, Source
 from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.bulk_io.planning.inference import with_shared_types
+from kotoba_server.cli.bulk_io.planning.paths import Match, matches
 from kotoba_server.cli.bulk_io.planning.plain_headers import with_roles
 from kotoba_server.cli.bulk_io.planning.samples import field_names, sample_of
 from kotoba_server.cli.bulk_io.reading import content_of, holds_both
@@ -95,21 +96,15 @@ def _group(kind: Kind, text: str, options: ImportOptions) -> list[Source]:
     """Return the sources of one option: a file, or several as in ``header.csv,part.*\\.csv``."""
     labels, path = _labels_and_path(kind, text)
     is_one = _path_and_part(path)[0].exists()
-    paths = [path] if is_one else [one for name in str(path).split(",") for one in _matches(name)]
-    return [_source(kind, text, labels, one, options) for one in paths]
-
-
-def _matches(name: str) -> list[Path]:
-    """Expand a glob or a regular expression in a file's name, in natural order."""
-    path = Path(name.strip())
-    if path.exists() or not path.parent.is_dir():
-        return [path]
-    files = [one for one in path.parent.iterdir() if ".kotoba-" not in one.name and one.is_file()]
-    found = [one for one in files if fnmatchcase(one.name, path.name)]
-    with suppress(re.error):
-        found = found or [one for one in files if re.fullmatch(path.name, one.name)]
-    found.sort(key=lambda one: re.sub(r"\d+", lambda digits: digits[0].zfill(20), one.name))
-    return found or [path]
+    names = [str(path)] if is_one else map(str.strip, str(path).split(","))
+    try:
+        found = [match for name in names for match in matches(name)]
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise CommandFailed(f"cannot read {error.filename}: {why}", exit_code=2) from None
+    return [_source(kind, text, labels, match, options) for match in found]
 
 
 def _with_shared_header(group: Sequence[Source]) -> Sequence[Source]:
@@ -127,10 +122,33 @@ def _with_shared_header(group: Sequence[Source]) -> Sequence[Source]:
 
 
 def _source(
-    kind: Kind, text: str, labels: tuple[str, ...], path: Path, options: ImportOptions
+    kind: Kind, text: str, labels: tuple[str, ...], match: Match, options: ImportOptions
 ) -> Source:
-    path, part = _path_and_part(path)
-    if options.format is None:
+    path, part = _path_and_part(match.path)
+    chosen = "parquet" if match.files else _format_of(path, options.format)
+    if part is None and chosen == "spreadsheet":
+        part = options.sheet
+    if part is not None and not FORMATS[chosen].has_parts:
+        raise CommandFailed(f"{text}: #NAME selects a sheet or a JSON array", exit_code=2)
+    delimiter = "\t" if ".tsv" in path.name.lower() else ","
+    return Source(
+        path=path,
+        kind=kind,
+        format=chosen,
+        part=part,
+        files=match.files,
+        labels=labels,
+        header=options.node_header if kind == "nodes" else options.edge_header,
+        delimiter=_character("--delimiter", options.delimiter) or delimiter,
+        detects_delimiter=options.delimiter is None,
+        list_delimiter=_unescaped(options.list_delimiter),
+        options=_read_options(options),
+        empty_is_null=options.update,
+    )
+
+
+def _format_of(path: Path, given: str | None) -> str:
+    if given is None:
         _refuse_script(path)
     if path.exists() and not path.is_file():
         why = "not a regular file; it has to be read more than once"
@@ -142,35 +160,21 @@ def _source(
         why = (error.strerror or str(error)).lower()
         raise CommandFailed(f"cannot read {path}: {why}", exit_code=2) from None
     try:
-        chosen = options.format or guess_format(path)
+        chosen = given or guess_format(path)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
     if chosen is None:
-        raise CommandFailed(f"{path}: give --format, one of {', '.join(FORMATS)}", exit_code=2)
-    if part is None and chosen == "spreadsheet":
-        part = options.sheet
-    if part is not None and not FORMATS[chosen].has_parts:
-        raise CommandFailed(f"{text}: #NAME selects a sheet or a JSON array", exit_code=2)
-    delimiter = "\t" if ".tsv" in path.name.lower() else ","
-    return Source(
-        path=path,
-        kind=kind,
-        format=chosen,
-        part=part,
-        labels=labels,
-        header=options.node_header if kind == "nodes" else options.edge_header,
-        delimiter=_character("--delimiter", options.delimiter) or delimiter,
-        detects_delimiter=options.delimiter is None,
-        list_delimiter=_unescaped(options.list_delimiter),
-        options=_read_options(options),
-        empty_is_null=options.update,
-    )
+        raise CommandFailed(
+            f"{path}: its format is unknown; give --format, one of {', '.join(FORMATS)}",
+            exit_code=2,
+        )
+    return chosen
 
 
 def _labels_and_path(kind: Kind, text: str) -> tuple[tuple[str, ...], Path]:
-    """Split ``Person:Author=people.csv``, unless a file has that whole name."""
+    """Split ``Person:Author=people.csv``, unless that whole name matches a file."""
     before, equals, after = text.partition("=")
-    if not equals or Path(text).exists():
+    if not equals or Path(text).exists() or ("/" in before and any(iglob(text, recursive=True))):
         return (), Path(text)
     labels = tuple(label for label in before.split(":") if label)
     if kind == "edges" and len(labels) > 1:

@@ -188,7 +188,7 @@ class Reruns:
             return same
         file = file_of(one.input)
         for record in records:
-            is_shorter = record.size is not None and record.size < one.size
+            is_shorter = record.size is not None and record.size < one.size and not file.files
             if not (record.done and is_shorter and _name_in(record) == file.path.name):
                 continue
             assert record.size is not None
