@@ -5,6 +5,8 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from kotoba_client import Client
@@ -369,6 +371,35 @@ def test_a_bare_edge_list_is_refused(s, mode):
     write(links=LINKS)
     assert (s.load(f"{mode} --edges L=links.csv"), s.counts()) == (2, (0, 0))
     assert "--create-missing-nodes" in s.said
+
+
+@pytest.mark.parametrize("header", ["id", "id:ID"])
+def test_the_column_that_holds_the_ends_is_named(s, header):
+    write(people=f"{header},name\n1,Ada\n2,Ben\n", knows="source,target\nAda,Ben\n")
+    assert (s.load(FILES), s.counts()) == (2, (0, 0))
+    assert "in the column 'name' of people.csv" in s.said
+    assert "--create-missing-nodes" not in s.said
+    assert s.load(f"{FILES} {s.said.partition(', add ')[2]}") == 0
+    assert s.edges() == [("1", "KNOWS", "2")]
+
+
+def test_a_parquet_folder_is_imported_once(s):
+    pq.write_to_dataset(pa.table({"id": [1, 2], "k": ["a", "b"]}), "parts", partition_cols=["k"])
+    for _ in range(2):
+        assert s.load("--nodes P=parts") == 0
+    assert Path("parts.kotoba-state").exists()
+    assert s.rows("MATCH (n) RETURN n.id, n.k") == [(1, "a"), (2, "b")]
+    pq.write_to_dataset(pa.table({"id": [3], "k": ["c"]}), "parts", partition_cols=["k"])
+    assert (s.load("--nodes P=parts"), s.counts()) == (2, (2, 0))
+    assert "--update" in s.said
+
+
+@pytest.mark.parametrize("option", ["", "--create-missing-nodes"])
+def test_a_null_marker_is_not_a_node(s, option):
+    write(knows="source,target\n1,2\n1,\\N\n")
+    assert (s.load(f"{FILES} {option}"), s.counts()) == (3, (3, 1))
+    assert "line 3: an end is missing" in s.said
+    assert "--create-missing-nodes" not in s.said
 
 
 @pytest.mark.parametrize("mode", ["", "--bulk", "--update --node-key Page=id"])

@@ -10,6 +10,7 @@ import msgspec
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
 from kotoba_server.cli.bulk_io.ledger.names import NodeNames
+from kotoba_server.cli.bulk_io.model.notations import NULL_MARKERS
 from kotoba_server.cli.bulk_io.model.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row
 
 __all__ = ["Creations", "repeated", "same_id", "unknown"]
@@ -116,6 +117,8 @@ def unknown(names: NodeNames, line: int, key: Key) -> RowError:
     """Return the error for an edge whose end ``key`` is not a node."""
     if names.is_claimed(key):
         return RowError(line, "unknown_key", f"the row of the node with {_id_text(key)} failed")
+    if key[1] in NULL_MARKERS:
+        return RowError(line, "unknown_key", f"an end is missing: {key[1]} stands for no value")
     return RowError(line, "unknown_key", f"no node has {_id_text(key)}")
 
 

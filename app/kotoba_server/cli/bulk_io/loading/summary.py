@@ -116,8 +116,15 @@ def _advice(outcome: Outcome) -> Iterable[str]:
             "space, as in :ID(Person)."
         )
     details = (error.detail for cause in outcome.causes for error in cause.examples)
-    if any(detail.startswith("no node has the ID") for detail in details):
+    if not any(detail.startswith("no node has the ID") for detail in details):
+        return
+    if any(report.written for report in outcome.reports if report.source.kind == "edges"):
         yield "--create-missing-nodes creates a node for each unknown ID."
+    else:
+        yield (
+            "No edge found its nodes. If the ends are in another column of the nodes, make it the "
+            "ID with --map COLUMN=COLUMN:ID. If they are other nodes, add --create-missing-nodes."
+        )
 
 
 def _rows(count: int) -> str:

@@ -20,6 +20,7 @@ from kotoba_server.cli.bulk_io.planning.derived import (
     first_rows,
     title_of,
 )
+from kotoba_server.cli.bulk_io.planning.id_columns import other_id_column
 
 __all__ = ["MissingNodes", "missing_nodes", "require_ends"]
 
@@ -40,12 +41,14 @@ class MissingNodes(Derived):
         self._end = end
         self._labels = list(labels)
         self._ledger = ledger
+        self._nulls = {"\\N", *file_of(edges).options.nulls}
         self._has_numbers = _has_numeric_ids(edges)
 
     def convert(self, rows: Rows, numbers: FileNumbers | None) -> list[Row]:
         firsts: dict[Key, int] = {}
         for key, line in self._ends(rows):
-            firsts.setdefault(key, line)
+            if key[1] not in self._nulls:
+                firsts.setdefault(key, line)
         if numbers is not None:
             held = self._ledger.names.claim_new(firsts, numbers(self))
             firsts = {key: line for key, line in firsts.items() if key in held}
@@ -98,7 +101,8 @@ def _refuse_floats_as_ids(edges: Input) -> None:
 
 
 def require_ends(inputs: Sequence[Input], is_known: Callable[[str], bool]) -> None:
-    """Raise BadSource if the first edges of a file refer to an ID space without any node.
+    """Raise BadSource if the first edges of a file refer to an ID space without any node, or to
+    a column of the nodes that is not their ID.
 
     ``is_known`` tells whether a space has nodes apart from ``inputs``.
     """
@@ -111,13 +115,22 @@ def require_ends(inputs: Sequence[Input], is_known: Callable[[str], bool]) -> No
             spaces.add(more)
         return space in spaces
 
+    compared: set[object] = set()
+    """One file stands for all with the same type and ID spaces."""
     for one in inputs:
         edges = [row for row in first_rows(one) if isinstance(row, EdgeRow)]
-        for ends in ([edge.source for edge in edges], [edge.target for edge in edges]):
+        sides = [edge.source for edge in edges], [edge.target for edge in edges]
+        for side, ends in enumerate(sides):
             wanted = sorted({space for space, _ in ends})
             if not ends or any(is_cid(name) for _, name in ends):
                 continue
-            if not any(map(is_known, wanted)) and not any(map(has_nodes, wanted)):
+            if any(map(is_known, wanted)):
+                continue
+            group = (side, edges[0].label, *wanted)
+            if group not in compared and (advice := other_id_column(nodes, ends)):
+                raise BadSource(f"{title_of(one)}: {advice}")
+            compared.add(group)
+            if not any(map(has_nodes, wanted)):
                 raise BadSource(f"{title_of(one)}: {_no_nodes(ends[0], spaces, bool(nodes))}")
 
 
