@@ -68,3 +68,9 @@ def test_an_unusable_option_is_named(tmp_path, option):
     result = run(f"import --dry-run --nodes a.csv {option}")
     assert result.exit_code != 0
     assert option.partition("=")[0] in f"{result.output}{result.exception}"
+
+
+def test_text_that_the_locale_lacks_is_printed_as_escapes(tmp_path):
+    (tmp_path / "a.csv").write_text("name\nZoë\n", encoding="utf-8")
+    result = CliRunner("ascii").invoke(client_app, ["import", "--dry-run", "--nodes=a.csv"])
+    assert (result.exit_code, r'{name: "Zo\u00eb"}' in result.stdout) == (0, True)
