@@ -198,6 +198,22 @@ def test_a_plain_id_that_an_edge_needs_must_be_unique(s):
     assert "already has the ID '7'" in s.said
 
 
+@pytest.mark.parametrize(
+    ("ids", "bought"), [("122", [("Cy", "pen")]), ("778", [])], ids=["shared", "dangling"]
+)
+def test_an_end_that_names_its_nodes_never_gets_others(s, ids, bought):
+    rows = "".join(f"{key},{name}\n" for key, name in zip(ids, ("pen", "ink", "nib"), strict=True))
+    write(items=f"id,name\n{rows}", sales="personId,itemId\n3,1\n")
+    assert s.load("--nodes Person=people.csv --nodes Item=items.csv --edges BOUGHT=sales.csv") == 3
+    assert s.rows("MATCH (a)-->(b) RETURN a.name, b.name") == bought
+
+
+def test_a_plain_end_does_not_prefer_a_declared_id(s):
+    write(items="id,name\n1,pen\n1,ink\n", sales="source,target\n3,1\n")
+    assert s.load("--nodes Person=people.csv --nodes Item=items.csv --edges BOUGHT=sales.csv") == 2
+    assert "could refer to" in s.said
+
+
 def test_plain_ids_that_edges_need_must_be_unique_across_files(s):
     write(people=PEOPLE.replace(":ID", ""), more="id,name\n2,Di\n")
     assert (s.load(f"{FILES} --nodes Person=more.csv"), s.counts()) == (3, (3, 2))

@@ -270,14 +270,22 @@ def _has_repeats(files: Sequence[_File]) -> bool:
 
 
 def _is_needed(files: Sequence[_File], ends: Sequence[_End], declared: Sequence[_File]) -> bool:
-    """Return whether any edge has an end that ``files`` define, and no declared id does."""
-    for space in {end.space for end in ends}:
+    """Return whether a plain end names ``files``, or any edge has an end that they define.
+
+    Only a declared end prefers a declared id.
+    """
+    if any(end.nodes and not end.is_declared for end in ends):
+        return True
+    groups: defaultdict[str | None, list[_End]] = defaultdict(list)
+    for end in ends:
+        groups[end.space if end.is_declared else None].append(end)
+    for space, group in groups.items():
         with closing(sqlite3.connect("")) as ids:
             ids.execute("CREATE TABLE ids (id BLOB PRIMARY KEY) WITHOUT ROWID")
             ids.executemany("INSERT OR IGNORE INTO ids VALUES (?)", zip(_all_ids(files)))
             taken = _all_ids([file for file in declared if file.space == space])
             ids.executemany("DELETE FROM ids WHERE id = ?", zip(taken))
-            columns = (_all_names(end.file, end.plain) for end in ends if end.space == space)
+            columns = (_all_names(end.file, end.plain) for end in group)
             for name in chain.from_iterable(columns):
                 if ids.execute("SELECT 1 FROM ids WHERE id = ?", (name,)).fetchone():
                     return True
