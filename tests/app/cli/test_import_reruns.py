@@ -214,6 +214,14 @@ def test_a_plain_end_does_not_prefer_a_declared_id(s):
     assert "could refer to" in s.said
 
 
+def test_later_edges_are_warned_of_ids_that_were_used_again(s):
+    write(people=PEOPLE.replace(":ID", ""), items="id,name\n1,pen\n")
+    for options in ("--nodes Person=people.csv", "--nodes Item=items.csv"):
+        assert s.load(f"{options} --state s") == 0
+    assert s.load("--edges KNOWS=knows.csv --state s") == 0
+    assert s.said.count("people.csv were used again") == 1
+
+
 def test_plain_ids_that_edges_need_must_be_unique_across_files(s):
     write(people=PEOPLE.replace(":ID", ""), more="id,name\n2,Di\n")
     assert (s.load(f"{FILES} --nodes Person=more.csv"), s.counts()) == (3, (3, 2))

@@ -73,6 +73,13 @@ class NodeNames:
     def is_optional(self, file: int) -> bool:
         return bool(self._db.fact(f"optional_ids:{file}"))
 
+    def record_reuse(self, file: int, warning: str) -> None:
+        """Keep the warning that a file shares ids with an earlier one, for later files of edges."""
+        self._db.set_fact(f"reused_ids:{file}", warning)
+
+    def reuse_warning(self, file: int) -> str | None:
+        return self._db.fact(f"reused_ids:{file}")
+
     def release(self, key: Key) -> None:
         """Free a name. Its node stays in the graph."""
         self._db.execute("DELETE FROM nodes WHERE key = ?", (_text(key),))

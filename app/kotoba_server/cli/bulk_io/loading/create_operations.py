@@ -55,6 +55,7 @@ class Creations:
                 f"warning: IDs of {holder.name} were used again, such as {row.key[1][:80]!r}; "
                 f"edges get the {'new' if is_released else 'earlier'} nodes"
             )
+            names.record_reuse(file, self.warnings[file, holder.file])
         if not is_released:
             return msgspec.structs.replace(row, key=None)
         names.release(row.key)

@@ -199,6 +199,7 @@ class Loader:
         self._update = update
         self._carry = carry or self._in_batches
         self._creations = Creations(ledger)
+        self._reuse_warnings: list[str] = []
         self._writing: Writing = self._creations if update is None else update.merges
         self._began = ""
         """Versions newer than this timestamp count as written by this import."""
@@ -217,7 +218,7 @@ class Loader:
 
     @property
     def warnings(self) -> list[str]:
-        return list(self._creations.warnings.values())
+        return list(dict.fromkeys([*self._reuse_warnings, *self._creations.warnings.values()]))
 
     async def load(self, inputs: Sequence[Identified]) -> list[FileReport]:
         """Load the inputs in order."""
@@ -250,6 +251,9 @@ class Loader:
             counts = self._ledger.chunks.counts(progress.file)
             self._watcher.advanced(source, position=one.size, rows=counts.rows, skipped=True)
             return FileReport(source, counts, again=True)
+        if source.kind == "edges":
+            files = (record.file for record in self._ledger.files.records())
+            self._reuse_warnings += filter(None, map(self._ledger.names.reuse_warning, files))
         last_line = await self._load_chunks(source, one.identity, progress)
         _require_unchanged(one)
         counts = self._ledger.chunks.counts(progress.file)
