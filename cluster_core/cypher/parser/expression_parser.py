@@ -43,6 +43,8 @@ _AFTER_CASE_SUBJECT: Final = frozenset(("WHEN", "THEN", "ELSE", "CASE", ",", ")"
 class ExpressionParser(PatternParser):
     chains = 0
     """The number of chained comparisons parsed so far."""
+    open_cases = 0
+    """The number of ``CASE`` expressions around the current token."""
 
     @abstractmethod
     def query(self) -> Query: ...
@@ -330,10 +332,12 @@ class ExpressionParser(PatternParser):
             is_property = keys[at] == "." and self.tokens[at + 1].is_name
             at = self.closing.get(at, at) + 1 + is_property
         # In `THEN case WHEN`, only the letter case shows that the WHEN belongs to an outer CASE.
-        return keys[at] == "WHEN" and self.tokens[at].text.islower() == self.token.text.islower()
+        is_alike = self.tokens[at].text.islower() == self.token.text.islower()
+        return keys[at] == "WHEN" and (is_alike or not self.open_cases)
 
     def _case(self) -> Expression:
         self.take()
+        self.open_cases += 1
         case = expressions.Case(None if self.key == "WHEN" else self.expression(), [], [], None)
         while self.accept("WHEN"):
             case.conditions.append(self.expression() if case.subject is None else self._tests())
@@ -343,6 +347,7 @@ class ExpressionParser(PatternParser):
             raise self.unexpected("`WHEN`")
         case.otherwise = self.expression() if self.accept("ELSE") else None
         self.expect("END")
+        self.open_cases -= 1
         return case
 
     def _tests(self) -> Expression:

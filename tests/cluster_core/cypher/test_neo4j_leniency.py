@@ -73,6 +73,7 @@ async def test_in_takes_a_single_value_as_a_list(node, condition):
         ("WITH case ORDER BY case when true then 1 end RETURN case = case", True),
         ("RETURN case case.name when 'Rome' then case else case end.name", "Rome"),
         ("RETURN case case when case then 1 end", 1),
+        ("RETURN case WHEN true THEN 1 END + case 2 WHEN 2 THEN 3 END", 4),
         ("RETURN CASE WHEN true THEN case WHEN false THEN null END.name", "Rome"),
         ("WITH 2 AS case RETURN case - 1 + case case + 1 when 3 then 10 end", 11),
         ("RETURN [case IN [1, 2] WHERE case > 1 | case * 2]", [4]),
