@@ -41,7 +41,7 @@ _CacheShare = Literal["record_cache", "column_cache", "search_history"]
 _WorkShare = Literal[
     "search_indexes", "bodies", "parameters", "queries", "statements", "transactions"
 ]
-Share = Literal["process", "store", "search_saves", _CacheShare, _WorkShare]
+Share = Literal["process", "store", _CacheShare, _WorkShare]
 
 SETTING: Final = "memory_bytes_max"
 SMALL_BYTES: Final = 1 << 20

@@ -212,11 +212,6 @@ class _Upkeep:
         if self._index.valid() is not content:
             return
         began, definition, revision = self._now(), self._index.definition, content.rows.revision
-        copies = self._resources.memory.reserve_save(content.size_bytes, content.rows.count)
-        if copies is None:
-            log.info("search index %d is saved later, because memory is short", definition.id)
-            self._saved_at, self._save_due = began, began + SAVE_EVERY_S
-            return
         turns = {partition: state.turn for partition, state in content.cursor.states.items()}
         save = partial(saved.save, definition, turns, content.rows.image(), content.structure)
         try:
@@ -224,7 +219,5 @@ class _Upkeep:
             content.saved_revision = revision
         except (OSError, RuntimeError) as error:  # a library reports a full disk as the latter
             log.warning("search index %d was not saved: %s", definition.id, error)
-        finally:
-            copies.release()
         self._saved_at = self._now()
         self._save_due = self._saved_at + SAVE_EVERY_S + SAVE_PAUSE * (self._saved_at - began)

@@ -9,15 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from cluster_core.common.memory import SETTING, SMALL_BYTES, MemoryBudget, Reservation
+from cluster_core.common.memory import SETTING, SMALL_BYTES, MemoryBudget
 from cluster_core.errors import TooLarge
 
 __all__ = ["SearchMemory"]
 
 BUILD_PATIENCE_S: Final = 30.0
 """How long a build waits for memory that work holds, before it gives up what it has read."""
-_SAVED_ROWS: Final = 4_096
-"""A save encodes up to so many rows at a time, and copies the result once."""
 
 
 class SearchMemory:
@@ -61,18 +59,6 @@ class SearchMemory:
     async def admit_page(self, size_bytes: int) -> None:
         """Like :meth:`admit_changes`, for a build, which is large work however small its pages."""
         await self._budget.admit("search_indexes", size_bytes + SMALL_BYTES, BUILD_PATIENCE_S)
-
-    def reserve_save(self, size_bytes: int, rows: int) -> Reservation | None:
-        """Reserve the copies that saving an index makes, if the memory is free.
-
-        A saved copy only shortens the next start, so it is not worth evicting a cache.
-        """
-        copies = 2 * size_bytes * _SAVED_ROWS // max(rows, _SAVED_ROWS)
-        if copies > max(self._budget.free_bytes, SMALL_BYTES):
-            return None
-        reservation = self._budget.reserve("search_saves")
-        reservation.record(copies)
-        return reservation
 
     def _measure(self) -> None:
         self._current.record(self._used_bytes(False))

@@ -57,6 +57,8 @@ _FILE: Final = "entries"
 _FILE_VERSION: Final = 2
 """Raise it when an analyzer's output changes, so that saved copies are rebuilt."""
 _FRAME_ROWS: Final = 4096
+_FRAME_CHARACTERS: Final = 1 << 20
+"""A frame of a saved copy ends at either size. Only one is in memory at a time."""
 
 
 class _Indexed(NamedTuple):
@@ -255,9 +257,9 @@ class TextStructure:
         entries = self._entries.copy()
         with (folder / _FILE).open("wb") as file:
             file.write(self._header)
-            for at in range(0, len(entries), _FRAME_ROWS):
-                frame = msgspec.msgpack.encode(entries[at : at + _FRAME_ROWS])
-                file.write(len(frame).to_bytes(8, "big") + frame)
+            for part in _frames(entries):
+                frame = msgspec.msgpack.encode(part)
+                file.writelines((len(frame).to_bytes(8, "big"), frame))
 
     def load(self, folder: Path, row_count: int) -> None:
         decoder = msgspec.msgpack.Decoder(list[Entry | None])
@@ -271,6 +273,15 @@ class TextStructure:
                     self.add(row, decoder.decode(frame)[: row_count - row])
         except (OSError, msgspec.DecodeError) as error:
             raise ValueError(f"The saved full-text index is unusable: {error}") from error
+
+
+def _frames(entries: list[Entry | None]) -> Iterator[list[Entry | None]]:
+    begin = characters = 0
+    for end, entry in enumerate(entries, 1):
+        characters += sum(map(len, entry or ()))
+        if characters >= _FRAME_CHARACTERS or end in (begin + _FRAME_ROWS, len(entries)):
+            yield entries[begin:end]
+            begin, characters = end, 0
 
 
 def _size(entries: Sequence[Entry | None]) -> int:

@@ -1,6 +1,7 @@
 """The full-text structure: tantivy's path against the exact one, removal, and saved copies."""
 
 import random
+import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
 
@@ -168,6 +169,22 @@ def test_a_saved_copy_loads_up_to_a_row_and_an_unusable_one_is_refused(tmp_path)
     ]:
         with pytest.raises(ValueError, match="saved full-text index"):
             other.load(folder, row_count)
+
+
+def test_saving_long_texts_takes_little_memory(tmp_path):
+    structure, loaded = new(), new()
+    entries = [(f" {row}{'x' * 100_000} ", "") for row in range(200)]
+    structure.add(0, entries)
+    structure.add(5_000, entries[:1])
+    tracemalloc.start()
+    try:
+        structure.save(tmp_path)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 5 << 20
+    loaded.load(tmp_path, 5_001)
+    assert loaded._entries == structure._entries
 
 
 def test_a_copy_with_the_words_of_an_earlier_tokenizer_is_refused(tmp_path, monkeypatch):
