@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+import gc
+from contextlib import asynccontextmanager, nullcontext
 
 import pytest
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Overloaded, TooLarge
 from cluster_core.scan.plan import FindNodes, Get
 from tests.cluster_core.single_node import single_node
@@ -105,3 +107,45 @@ async def test_a_search_index_keeps_its_memory_and_waits_to_grow():
         assert await rows(node, SEARCH) == [[1]]
         assert node.node.search_metrics.builds <= builds + 1
         assert node.node.search_metrics.too_large == 0
+
+
+@pytest.fixture
+async def uncollected():
+    """A server with some texts, in which only an explicit release frees a cycle's reservation."""
+    async with single_node(CONFIG) as node:
+        await rows(node, TEXTS, count=200)
+        gc.disable()
+        try:
+            yield node
+        finally:
+            gc.enable()
+
+
+@pytest.mark.parametrize("divisor", [1, 0])
+async def test_a_batched_statement_returns_its_memory(uncollected, divisor):
+    statement = """
+        MATCH (t:Text) WITH collect(t) AS texts CALL { CREATE () } IN TRANSACTIONS
+        RETURN size([t IN texts | size(t.text)]) / $divisor
+    """
+    with nullcontext() if divisor else pytest.raises(CypherError):
+        await rows(uncollected, statement, divisor=divisor)
+    assert uncollected.memory.used_bytes["transactions"] == 0
+
+
+async def test_a_transaction_that_only_read_returns_its_memory(uncollected):
+    used = uncollected.memory.used_bytes
+    transaction = uncollected.begin_cypher(eager_constraints=True)
+    await transaction.run("MATCH (t:Text) RETURN t")
+    assert used["transactions"] > 0
+    await transaction.commit()
+    assert used["transactions"] == 0
+
+
+async def test_a_statement_that_outlasts_its_transaction_returns_its_memory(uncollected):
+    used = uncollected.memory.used_bytes
+    transaction = uncollected.begin_cypher(eager_constraints=True)
+    running = asyncio.create_task(transaction.run("UNWIND range(1, 2000) AS i CREATE ()"))
+    await asyncio.sleep(0)
+    transaction.rollback()
+    await running
+    assert used["transactions"] == 0

@@ -84,6 +84,7 @@ class Batches:
             raise self._with_count(error) from None
         finally:
             self._terminate_batches()
+            self._store.account.close()
         assert not self._running
         assert not self._store.changes.touched
         return replace(result, timestamp=max(result.timestamp, self._latest))

@@ -148,6 +148,9 @@ class OpenTransaction:
         except BaseException:
             self.rollback()
             raise
+        finally:
+            if not self.is_open:  # the statement may have taken memory since the rollback
+                store.account.close()
         if isinstance(result.rest, SuspendedStatement):
             self._adopt(result.rest)
         if store.has_read_files:  # a replay could commit other content with the same result
@@ -199,6 +202,7 @@ class OpenTransaction:
         try:
             return await self._commit(store, history)
         finally:
+            store.account.close()
             self._activity.end()
 
     async def _commit(
