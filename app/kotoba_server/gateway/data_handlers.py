@@ -304,6 +304,11 @@ class DataHandlers:
                 raise
         return result
 
+    def begin(self, scope: Scope, timeout_ms: int | None) -> str:
+        """Begin an explicit transaction, and return its id."""
+        with self._access.audit.noting_refusals(scope):
+            return self.transactions.begin(client_of(scope), timeout_ms)
+
     async def _in_transaction(
         self, scope: Scope, receive: Receive, request: CypherRequest, parameters: dict[str, Datum]
     ) -> CypherResult:

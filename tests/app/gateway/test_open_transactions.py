@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import httpx
 import pytest
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import InvalidRequest, NotFound
+from kotoba_server.audit import AUDIT_LOG
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.open_transactions import OpenTransactions
 from kotoba_server.gateway.problems import RateLimited
@@ -82,6 +85,14 @@ async def test_a_transaction_keeps_to_its_key_and_role(admin):
     assert ((await reader.run("RETURN 1", tx)).status_code, await reader.commit(tx)) == (404, 404)
     assert await admin.commit(tx) == 200
     assert (await reader.run("CREATE ()", await reader.begin())).status_code == 403
+
+
+@pytest.mark.slow
+async def test_a_transaction_beyond_the_limit_of_a_key_is_audited(admin, caplog, monkeypatch):
+    monkeypatch.setattr(OpenTransactions, "begin", Mock(side_effect=RateLimited("Too many")))
+    with caplog.at_level("INFO", AUDIT_LOG):
+        assert (await admin.post(PATH)).status_code == 429
+    assert [line.getMessage() for line in caplog.records if line.name == AUDIT_LOG] == ["refused"]
 
 
 def test_requests_do_not_overlap_and_a_key_has_a_limit():

@@ -108,7 +108,7 @@ async def begin_transaction(request: Request, body: BeginRequest) -> Response:
     """Pass the id as `transaction` to `POST /v1/cypher`. Then commit the transaction, or terminate
     it to roll it back. Its requests must reach this server one at a time, with the same API key.
     """
-    begun = handlers_of(request).transactions.begin(client_of(request.scope), body.timeout_ms)
+    begun = handlers_of(request).begin(request.scope, body.timeout_ms)
     return to_fastapi(json_response({"id": begun}))
 
 
