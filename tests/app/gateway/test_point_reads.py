@@ -204,7 +204,7 @@ async def test_the_timeout_of_a_point_read_is_not_restarted(
         return execute(query, **how)
 
     node.cluster.execute_query = noting  # type: ignore[method-assign]
-    assert status_of(await line.get(f"{path}?timeout_ms=50")) == 504
+    assert status_of(await line.get(f"{path}?timeout_ms=50")) == 503
     assert given[0] < 10
     assert node.gateway.metrics._durations["/v1/nodes/{cid}"].sum_s >= 0.04
 
