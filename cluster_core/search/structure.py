@@ -15,24 +15,18 @@ long for them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import ClassVar, NamedTuple, Protocol, TypeVar
 
 from cluster_core.columns.arrays import Array
 from cluster_core.graph.model.values import Value
+from cluster_core.search.workers import Spend, unmetered
 
-__all__ = ["Hits", "Spend", "Structure", "unmetered"]
+__all__ = ["Hits", "Structure"]
 
 Entry = TypeVar("Entry")
 Query = TypeVar("Query")
-
-Spend: TypeAlias = Callable[[float], None]
-"""Counts about so many microseconds of a search's work, and raises an exception to end it."""
-
-
-def unmetered(work_us: float) -> None:
-    """Let a search run to its end."""
 
 
 class Hits(NamedTuple):

@@ -18,9 +18,10 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.similarity import SIMILARITIES
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
-from cluster_core.search.structure import Hits, Spend, unmetered
+from cluster_core.search.structure import Hits
 from cluster_core.search.vector_graph import GraphOptions
 from cluster_core.search.vector_space import VectorSpace
+from cluster_core.search.workers import Spend, unmetered
 
 __all__ = ["DIMENSIONS_MAX", "VectorStructure", "vector_config"]
 

@@ -8,11 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
-from cluster_core.search.structure import Spend, unmetered
-
-__all__ = ["SearchRuntime", "Workers"]
+__all__ = ["SearchRuntime", "Spend", "Workers", "unmetered"]
 
 T = TypeVar("T")
 
@@ -22,6 +20,13 @@ INLINE_US_MAX: Final = 2_000
 _OVERRUN_US_MAX: Final = 10 * INLINE_US_MAX
 """A search that has done this much work on the event loop starts again in a thread."""
 _FOREGROUND_THREADS: Final = 4
+
+Spend: TypeAlias = Callable[[float], None]
+"""Counts about so many microseconds of a search's work, and raises an exception to end it."""
+
+
+def unmetered(work_us: float) -> None:
+    """Let a search run to its end."""
 
 
 class _Interrupted(Exception):

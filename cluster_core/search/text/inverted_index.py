@@ -21,7 +21,6 @@ import tantivy
 from tantivy import Occur, Query
 
 from cluster_core.columns.arrays import Array
-from cluster_core.search.structure import Spend
 from cluster_core.search.text.entries import FILLER, GAP, PROBE, Entry
 from cluster_core.search.text.loads import has_small_automaton
 from cluster_core.search.text.query import (
@@ -37,6 +36,7 @@ from cluster_core.search.text.query import (
 )
 from cluster_core.search.text.scoring import K1, boosted, word_test
 from cluster_core.search.text.statistics import Weights, idf
+from cluster_core.search.workers import Spend
 
 __all__ = ["Candidates", "InvertedIndex", "Reader", "Translation"]
 

@@ -16,7 +16,6 @@ from math import inf
 from operator import add
 from typing import Final
 
-from cluster_core.search.structure import Spend
 from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack
 from cluster_core.search.text.patterns import is_within
 from cluster_core.search.text.query import (
@@ -31,6 +30,7 @@ from cluster_core.search.text.query import (
     Term,
 )
 from cluster_core.search.text.statistics import Weights
+from cluster_core.search.workers import Spend
 
 __all__ = ["K1", "boosted", "score", "word_test"]
 

@@ -15,9 +15,9 @@ from typing import NamedTuple
 import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.search.structure import Spend
 from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack
 from cluster_core.search.text.query import Term
+from cluster_core.search.workers import Spend
 
 __all__ = ["Statistics", "Weights", "idf"]
 

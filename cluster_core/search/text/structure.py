@@ -19,7 +19,7 @@ import numpy as np
 from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
-from cluster_core.search.structure import Hits, Spend, unmetered
+from cluster_core.search.structure import Hits
 from cluster_core.search.text.analyzers import analyzer_named
 from cluster_core.search.text.candidates import CandidateSearch
 from cluster_core.search.text.config import ANALYZER, text_config
@@ -30,6 +30,7 @@ from cluster_core.search.text.parser import parse_query
 from cluster_core.search.text.query import TextQuery
 from cluster_core.search.text.scoring import score
 from cluster_core.search.text.statistics import Statistics, Weights
+from cluster_core.search.workers import Spend, unmetered
 
 __all__ = ["TextStructure"]
 
