@@ -22,7 +22,9 @@ from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.evaluation.keyed_operations import MergeNode
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
+from cluster_core.replication.relay import STABLE_S
 from cluster_core.scan.plan import Count
+from cluster_core.server.ready_servers import _READY
 from cluster_core.txn.resolution import IntentResolver
 from tests.held import hold_back
 from tests.simulation.clients.detach import HUB_LIMITS
@@ -167,9 +169,11 @@ async def _lose_sight_of_the_leader(world: World) -> None:
     await settle(world)
     leader, _ = leading(world, META_GROUP)
     other = next(node for node in world.nodes if node is not leader)
+    world.network.relays = False
     set_links(world, other, leader, cut=True)
     await asyncio.sleep(6)
     set_links(world, other, leader, cut=False)
+    world.network.relays = True
     await settle(world)
 
 
@@ -182,6 +186,7 @@ async def _change_the_members(world: World) -> None:
 async def _prepare_and_replace(cluster: KotobaCluster) -> None:
     """Send the requests of an upgrade and of a store repair, in forms that change nothing."""
     node = cluster.node
+    node.rpc.notify(min(node.peers_up), _READY, True)  # sent only by servers with a Bolt port
     await node.rpc.call(min(node.peers_up), PREPARE, node.cluster_version.current, within(5))
     stranger = msgspec.msgpack.encode(
         [node.initial_cluster.cluster_id, "stranger", "store", "test"]
@@ -303,11 +308,18 @@ async def _lose_a_coordinator(world: World, vertices: Sequence[Digest]) -> None:
 
 
 async def _differ(world: World) -> None:
-    """Corrupt a follower, so that the consistency check finds it and it is rebuilt."""
+    """Corrupt a follower, so that the consistency check finds it and it is rebuilt.
+
+    Its link to the leader is broken, so all of that passes through a tunnel.
+    """
     await settle(world, AT_HOME_S)  # or it may become the leader, which needs no verdict sent
     leader, _ = leading(world, GROUP)
     names = set(table_of(leader, GROUP).nodes) - {leader.name}
     other = next(node for node in world.nodes if node.name in names)
     other.may_complain = True
+    set_links(world, other, leader, cut=True)
+    await asyncio.sleep(7)
     damage(other, a_changed_byte)
     await asyncio.sleep(4)
+    set_links(world, other, leader, cut=False)
+    await asyncio.sleep(STABLE_S + 1)

@@ -41,7 +41,7 @@ class _Faults(logging.Handler):
         self.seen: list[str] = []
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.name != "kotoba.rpc" or record.exc_info:
+        if record.name not in ("kotoba.relay", "kotoba.rpc") or record.exc_info:
             self.seen.append(logging.Formatter().format(record))
 
 

@@ -21,7 +21,8 @@ from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, RetryError
 from cluster_core.raft.messages import Message
-from cluster_core.replication.rpc import RAFT, REPLY, REQUEST, Frame, PeerRpc
+from cluster_core.replication.relay import Relay
+from cluster_core.replication.rpc import RAFT, RELAY, REPLY, REQUEST, Frame, PeerRpc
 from cluster_core.replication.snapshots.messages import SNAPSHOT
 from cluster_core.server.lifecycle import Lifecycle
 from tests.fuzz.life import LIFE, be_restored_and_followed, live
@@ -49,6 +50,9 @@ class Corpus:
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         self.frames: dict[tuple[int, str], list[Any]] = {}
         self.calls: dict[str, list[bytes]] = {}
+        self.packets: dict[int, tuple[NodeId, NodeId, bytes]] = {}
+        """The receiver, the sender and the frame of one relay packet of each step."""
+        on_packets = Relay.on_frames
         on_frames, on_call = PeerRpc.on_frames, Lifecycle.on_call
 
         def note_frames(rpc: PeerRpc, peer: NodeId, frames: list[bytes]) -> None:
@@ -58,10 +62,18 @@ class Corpus:
                     known.append(body)
             on_frames(rpc, peer, frames)
 
+        def note_packets(relay: Relay, peer: NodeId, frames: list[bytes]) -> None:
+            for frame in frames:
+                if frame[1:2] == bytes((RELAY,)):
+                    step = msgspec.msgpack.decode(frame)[3][0]
+                    self.packets.setdefault(step, (relay._own, peer, frame))
+            on_packets(relay, peer, frames)
+
         async def note_call(life: Lifecycle, method: str, body: bytes, **how: Any) -> bytes:
             self.calls.setdefault(method, []).append(body)
             return await on_call(life, method, body, **how)
 
+        patch.setattr(Relay, "on_frames", note_packets)
         patch.setattr(PeerRpc, "on_frames", note_frames)
         patch.setattr(Lifecycle, "on_call", note_call)
 
@@ -118,6 +130,10 @@ async def _hear_mutants(
             rpc.on_frames(peer.name, [msgspec.msgpack.encode((REPLY, number, 0, b""))])
             with suppress(KotobaError):
                 await answer
+            for receiver, sender, frame in corpus.packets.values():
+                if receiver == node.name:
+                    packets = [mutated_message(chance, frame) for _ in range(MUTANTS)]
+                    cluster.node.relay.on_frames(sender, packets)
             call = chance.choice(sorted(corpus.calls))
             body = mutated_message(chance, chance.choice(corpus.calls[call]))
             with suppress(KotobaError):
