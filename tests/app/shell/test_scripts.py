@@ -54,3 +54,9 @@ def test_the_prompt_waits_only_for_the_brackets_of_a_command():
 def test_the_importer_names_the_command_for_a_script(option, capsys):
     assert run(client_app, "kotoba", ["import", *option, "my dump.cypher"]) == 2
     assert "run: kotoba cypher '@my dump.cypher'" in capsys.readouterr().err
+
+
+def test_a_command_that_ends_a_transaction_also_ends_the_statement_before_it():
+    script = "CREATE (n\n:commit\n)\n:commit\nRETURN 1 // done\n:rollback;"
+    texts = [statement.text for statement in statements_in(script)]
+    assert texts == ["CREATE (n\n:commit\n)", ":commit", "RETURN 1 // done", ":rollback"]

@@ -22,6 +22,8 @@ _TEXT_PARAMETER: Final = re.compile(r""":param[ \t]+[^\s=:{`]+[ \t]*=(?!>|[ \t]*
 """``:param name=text``, in which quotes and slashes have no meaning."""
 _BARE_COMMAND: Final = re.compile(r"(?im)(begin|commit|rollback|schema await)[ \t;\r]*$")
 """The commands of neo4j-shell, which older dumps contain."""
+_ENDING: Final = re.compile(r"(?m):(commit|rollback|exit)[ \t;\r]*$")
+"""The commands that also end a statement whose semicolon is missing."""
 _DEPTHS: Final = dict.fromkeys("([{", 1) | dict.fromkeys(")]}", -1)
 
 
@@ -67,8 +69,12 @@ def _spans(script: str) -> Iterator[_Span]:
 
 
 def _statement(script: str, start: int) -> _Span:
+    depth = 0
     for token in _TOKEN.finditer(script, start):
         if token[0] == ";":
+            return _Span(script[start : token.start()], start, token.end())
+        depth += _DEPTHS.get(token[0], 0)
+        if not depth and token[0].endswith("\n") and _ENDING.match(script, token.end()):
             return _Span(script[start : token.start()], start, token.end())
     return _Span(script[start:].rstrip(), start, len(script), is_open=True)
 
