@@ -51,6 +51,8 @@ _LABELS_MAX: Final = 100
 _UPDATE: Final = "Add --update to merge the files into the graph"
 _AGAIN: Final = "--again to import a second copy of everything"
 
+_ADVICE: Final = "Next time, merge rows with --update, after removing the duplicates"
+
 
 class _Survey(NamedTuple):
     sample: list[Row]
@@ -307,12 +309,11 @@ class Reruns:
         if overlap.is_majority(rows) and (is_edited or is_whole):
             raise self._repetition(found, is_edited=is_edited)
         if rows:
-            self._note(f"warning: {found}; they are added again. --update merges rows instead")
+            self._note(f"warning: {found}; they are added again. {_ADVICE}")
         elif overlap.similar and kind == "nodes":
             self._note(
                 f"warning: {title}: the graph has nodes with the same IDs and other values "
-                f"({overlap.counts(overlap.similar)}); these rows become further nodes. "
-                "--update merges rows instead"
+                f"({overlap.counts(overlap.similar)}); these rows become further nodes. {_ADVICE}"
             )
 
     def _repetition(self, found: str, *, is_edited: bool) -> CommandFailed:
