@@ -105,6 +105,7 @@ def test_a_server_whose_clock_is_an_hour_behind_works_normally(seed: int) -> Non
         await behind.crash()
         await asyncio.sleep(AHEAD_MS_MAX / 1000 + 10)  # until even its ceiling is far in the past
         behind.start()
+        await world.until(lambda: behind.name in other.cluster.node.peers_up, 5, "connected")
         for vertex in vertices.values():  # a quorum needs both servers
             await update(other, vertex, n=1)
         third.start()

@@ -11,7 +11,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import wall_of
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
-from cluster_core.errors import OutcomeUnknown
+from cluster_core.errors import NoLeader
 from cluster_core.raft import Configuration
 from cluster_core.raft.messages import Heartbeat
 from cluster_core.replication.ack_barrier import Reader
@@ -147,7 +147,7 @@ def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
 
         async def look(cluster: KotobaCluster) -> None:
             deadline = asyncio.get_running_loop().time() + 2
-            with pytest.raises(OutcomeUnknown):
+            with pytest.raises(NoLeader):
                 await cluster.node.reads.rounds.now(deadline)
 
         monkeypatch.setattr(SnapshotRounds, "_answer_here", refuse)

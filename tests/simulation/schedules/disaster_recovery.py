@@ -200,6 +200,7 @@ async def _commit_beside_a_lagging_replica(
     One replica gets no more entries once it ``stops``. Returns the vertices, its group and server.
     """
     watch = Watch(world)
+    world.network.relays = False
     leaders = at_three_leaders(world, await at_home(world))
     things: dict[GroupId, list[Digest]] = {group: [] for group in world.groups[1:]}
     while short := [group for group, made in things.items() if len(made) < THINGS]:
