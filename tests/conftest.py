@@ -15,7 +15,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from kotoba_server.daemon import dev_cluster
 from tests.prerequisites import WAIVED, waived
-from tests.tiers import is_full
+from tests.tiers import full_tier
 
 # Hypothesis's time limits would measure the machine, not the property under test. Its examples are
 # the same in every run, unless pytest is given --hypothesis-profile=random.
@@ -46,10 +46,10 @@ def pytest_configure() -> None:
 @pytest.hookimpl(tryfirst=True)  # before -m selects by marker
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Mark the full tier, and give slow tests their longer timeout unless one is set."""
+    for item in full_tier(items):
+        item.add_marker(pytest.mark.full)
+        item.add_marker(pytest.mark.slow)
     for item in items:
-        if is_full(item):
-            item.add_marker(pytest.mark.full)
-            item.add_marker(pytest.mark.slow)
         has_timeout = config.getoption("timeout") is not None or item.get_closest_marker("timeout")
         if item.get_closest_marker("slow") and not has_timeout:
             item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT_S))
@@ -84,6 +84,17 @@ def pytest_collection_finish() -> None:
     """
     gc.collect()
     gc.freeze()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None]:
+    """Do the same after each file, for what it has imported and cached.
+
+    A warning about a leaked resource then also fails a test of the file that leaked it.
+    """
+    yield
+    if nextitem is None or nextitem.path != item.path:
+        pytest_collection_finish()
 
 
 @pytest.fixture

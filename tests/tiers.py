@@ -1,16 +1,20 @@
 """Test tiers: which cases run for every commit (the gate), and which only in ``make test-all``.
 
-A slow test that starts server processes costs the most, so it belongs to the full tier unless it is
-listed here. Any other test belongs to the gate unless it is marked ``full``.
+These slow tests belong to the full tier:
+
+- those marked ``full``, and those in ``FULL_TESTS``;
+- those that start server processes, unless ``GATE_PROCESS_TESTS`` lists them;
+- every case of a test with a ``seed`` parameter but those of its first seed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import pytest
 
-__all__ = ["GATE_PROCESS_TESTS", "is_full"]
+__all__ = ["GATE_PROCESS_TESTS", "full_tier"]
 
 GATE_PROCESS_TESTS: Final = (
     # Access control.
@@ -20,7 +24,6 @@ GATE_PROCESS_TESTS: Final = (
     # The main jobs: import, query, and look at the result in a browser.
     "tests/app/bolt/test_programs.py",
     "tests/clients/python/test_client.py",
-    "tests/clients/test_clients.py",
     "tests/dashboard/test_first_steps.py",
     "tests/test_cluster_documents.py",
     "tests/test_http_api_document.py",
@@ -28,13 +31,30 @@ GATE_PROCESS_TESTS: Final = (
     "tests/process/test_backups.py",
     "tests/process/test_mixed_releases.py",
     "tests/process/test_partitions.py",
-    "tests/process/test_processes.py",
     "tests/process/test_restore.py",
     "tests/process/test_soak.py",
 )
 
+FULL_TESTS: Final = (
+    "tests/app/cli/test_completion.py",
+    "tests/app/cli/test_export_formats.py",
+    "tests/benchmarks/",
+    "tests/cluster_core/topology/membership/test_forming_schedules.py",
+    "tests/test_documents_claims.py",
+)
 
-def is_full(item: pytest.Item) -> bool:
-    markers = {marker.name for marker in item.iter_markers()}
-    is_costly = {"slow", "process"} <= markers and not item.nodeid.startswith(GATE_PROCESS_TESTS)
-    return is_costly or "full" in markers or item.nodeid.startswith("tests/installed/")
+
+def full_tier(items: Iterable[pytest.Item]) -> Iterator[pytest.Item]:
+    """Yield the cases that are not in the gate."""
+    first_seeds: dict[str, object] = {}
+    for item in items:
+        markers = {marker.name for marker in item.iter_markers()}
+        seed = item.callspec.params.get("seed") if hasattr(item, "callspec") else None
+        is_costly = (
+            seed != first_seeds.setdefault(item.nodeid.partition("[")[0], seed)
+            or item.nodeid.startswith(FULL_TESTS)
+            or ("process" in markers and not item.nodeid.startswith(GATE_PROCESS_TESTS))
+        )
+        is_installed = item.nodeid.startswith("tests/installed/")
+        if "full" in markers or is_installed or ("slow" in markers and is_costly):
+            yield item
