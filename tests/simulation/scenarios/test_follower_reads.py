@@ -134,6 +134,7 @@ def test_a_closed_timestamp_is_served_without_a_reachable_leader() -> None:
             for query in (get, count):
                 with pytest.raises(KotobaError):
                     await ask(alone, query, timeout_ms=1_000, **impossible)
+        await asyncio.sleep(CLOSED_S)
         fresh = await ask(world.nodes[1], get, consistency="eventual", max_staleness_ms=1_000)
         assert values(fresh) == [2]
         assert fresh.statistics.staleness_ms is not None
