@@ -10,6 +10,7 @@ import asyncio
 import sqlite3
 import time
 from collections.abc import Sequence
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -83,12 +84,11 @@ def import_files(url: str, options: ImportOptions) -> int:
         for source in sources:  # check all first, so that a corrected command starts clean
             check_header(source)
         print_detected(sources)
-        ledger = Ledger(state)
-        try:
-            outcome = asyncio.run(_load(url, options, sources, keys, ledger))
-        finally:
-            _write_errors(ledger, errors_path)
-            ledger.close()
+        with closing(Ledger(state)) as ledger:
+            try:
+                outcome = asyncio.run(_load(url, options, sources, keys, ledger))
+            finally:
+                _write_errors(ledger, errors_path)
         if options.update:
             state.unlink()  # the next update examines every row again
     except KeyboardInterrupt:

@@ -16,6 +16,8 @@ from cluster_core.graph.model.values import INT_MAX, INT_MIN
 __all__ = ["BadJson", "read_json"]
 
 _INT_CHARACTERS_MAX: Final = len(str(INT_MIN))
+_DEPTH_MAX: Final = 254
+"""The nesting that orjson can encode."""
 
 
 class BadJson(ValueError):
@@ -31,9 +33,11 @@ def read_json(text: str) -> Any:
     try:
         document = orjson.loads(text)
         _CHECKING.decode(text)
+        if text.count("[") + text.count("{") > _DEPTH_MAX:
+            orjson.dumps(document)  # Python's own limit differs between its versions
     except json.JSONDecodeError as error:
         raise BadJson(f"no JSON: {error}") from None
-    except RecursionError:
+    except (RecursionError, orjson.JSONEncodeError):
         raise BadJson("lists or objects are nested too deeply") from None
     return document
 

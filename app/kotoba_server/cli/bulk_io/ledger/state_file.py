@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import secrets
 import sqlite3
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
 
@@ -62,8 +62,14 @@ class StateFile:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        with ExitStack() as on_failure:
+            self._open(path, on_failure)
+            on_failure.pop_all()
+
+    def _open(self, path: Path, on_failure: ExitStack) -> None:
         try:
             self._db = sqlite3.connect(path, timeout=0.5, isolation_level=None)
+            on_failure.callback(self._db.close)
             self._db.execute("PRAGMA locking_mode = EXCLUSIVE")
             self._db.execute("PRAGMA journal_mode = WAL")
             # A power failure (but not a process crash) may lose a commit. Its chunk is then sent
