@@ -420,8 +420,8 @@ MUTANTS = [
         area=AREA,
         rule="the GC threshold advances through the log",
         scenario=Whole(Plan(seconds=8)),
-        checker="no lost write",
-        first=2,
+        checker="replica equality",
+        first=8,
         quick=False,
     ),
     Mutant(
