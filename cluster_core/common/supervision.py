@@ -174,4 +174,6 @@ def spawn(
 
 def _log_crash(task: asyncio.Task[Any], what: str, error: BaseException | None) -> None:
     message = f"background task {task.get_name()!r} {what}"
-    task.get_loop().call_exception_handler({"message": message, "exception": error, "task": task})
+    # Since Python 3.12, a handler runs in the context of "task", which a running task has entered.
+    source = {"task": task} if task.done() else {}
+    task.get_loop().call_exception_handler({"message": message, "exception": error, **source})
