@@ -233,9 +233,14 @@ def _hand_over(done: asyncio.Task[T], answer: asyncio.Future[T]) -> None:
 
 
 def _make_task(
-    loop: SimLoop, coroutine: Coroutine[Any, Any, T], *, context: Context | None = None, **_: Any
+    loop: SimLoop,
+    coroutine: Coroutine[Any, Any, T],
+    *,
+    context: Context | None = None,
+    name: str | None = None,
+    **_: Any,
 ) -> asyncio.Task[T]:
-    task = _Task(coroutine, loop=loop, context=context)
+    task = _Task(coroutine, loop=loop, context=context, name=name)
     task.owner = _OWNER.get() if context is None else context.get(_OWNER)
     if task.owner is not None:
         task.owner.adopt(task)
