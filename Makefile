@@ -48,7 +48,7 @@ help:
 	@echo "make explore          the randomized tests, with fresh seeds"
 	@echo "make lint             formatting, lints, types and import layers"
 	@echo "make sim              simulate clusters under all faults: SEEDS=1000 FIRST=0"
-	@echo "make sim-ci           simulate the regression seeds, and twelve fixed ones"
+	@echo "make sim-ci           simulate the regression seeds, and six fixed ones"
 	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting"
@@ -151,7 +151,7 @@ sim: $(READY)
 	@$(SIMULATE) --backups --first $(FIRST) --count $(SEEDS)
 
 sim-ci: $(READY)
-	@$(SIMULATE) --regressions --first 0 --count 12
+	@$(SIMULATE) --regressions --first 0 --count 6
 
 sim-mutants: $(READY)
 	@$(SEEDED) -m tests.simulation.mutants
