@@ -289,7 +289,7 @@ def test_a_list_is_sent_as_a_batch_and_any_failure_fails_the_command(
         ('{"a": 100000000000000000000}', "100000000000000000000 is an int outside of 64 bits"),
         ('{"a": 1, "a": 2}', "the key 'a' occurs twice in one object"),
         ("{", "no JSON: "),
-        ('{"a": ' + "[" * 300 + "]" * 300 + "}", "nested too deeply"),
+        ('{"a": ' + "[" * 300 + "]" * 300 + "}", "lists or objects are nested too deeply"),
     ],
 )
 def test_input_that_cannot_be_sent_unchanged_is_refused(
