@@ -34,7 +34,7 @@ from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.ports import DATA, RAFT, Engine, Random, Scan
 from cluster_core.common.supervision import report_failure, spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
-from cluster_core.errors import KotobaError, NoLeader, Refused
+from cluster_core.errors import KotobaError, NoLeader, Refused, Unavailable
 from cluster_core.graph.model.events import EventType
 from cluster_core.raft.messages import CHECKPOINT
 from cluster_core.raft.quorum import VoteResult
@@ -92,6 +92,8 @@ class _Checkpoint(msgspec.Struct, frozen=True):
     replica: Replica
     index: int
     horizon: Timestamp
+    turn: int
+    """The turn of the replica's mode."""
     scan: Scan
 
 
@@ -235,7 +237,7 @@ class ConsistencyChecker:
         replica.comparing = True
         prefix = keys.group_prefix(replica.group)
         scan = self._engine.scan(DATA, prefix, keys.after(prefix))
-        self._readings.append(_Checkpoint(replica, index, replica.horizon, scan))
+        self._readings.append(_Checkpoint(replica, index, replica.horizon, replica.mode.turn, scan))
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
 
@@ -274,6 +276,9 @@ class ConsistencyChecker:
                 await asyncio.sleep(work / self._config.consistency_check_share)
                 replica.require_intact()
                 work = 0.0
+        if replica.mode.turn != reading.turn:
+            # The filter looks up version pointers in the present, where they may have been emptied.
+            raise Unavailable("its mode has changed since the checkpoint")
         return of_all.digest()
 
     async def _report(self, reading: _Checkpoint, digest: bytes) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import nullcontext
 from dataclasses import replace
 from hashlib import sha256
 from typing import Any
@@ -223,5 +224,26 @@ def test_a_cluster_that_cannot_become_a_standby_is_told_why_and_stays_unchanged(
         for garbage in (b"", b"\xc1", b"\x91" * 999):
             with pytest.raises(InvalidRequest):
                 await source.ask(lambda cluster, asked=garbage: cluster.answer_follower(asked))  # type: ignore[misc]
+
+    play(0, scenario)
+
+
+def test_a_checkpoint_is_not_hashed_across_a_change_of_mode() -> None:
+    """Emptying a cluster deletes what the hash looks up, and a healthy replica would be blamed."""
+
+    async def scenario(world: World) -> None:
+        await settle(world)
+
+        async def hash_twice(cluster: KotobaCluster) -> None:
+            checker, replica = cluster.node.comparison, cluster.node.host.replicas[1]
+            for has_changed in (False, True):
+                checker._open(replica, replica.applied)
+                reading, replica.comparing = checker._readings.pop(), False
+                if has_changed:
+                    replica.mode = replica.mode.next("open")
+                with pytest.raises(Unavailable) if has_changed else nullcontext():
+                    await checker._read(reading)
+
+        await world.nodes[0].ask(hash_twice)
 
     play(0, scenario)
