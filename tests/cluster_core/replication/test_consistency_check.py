@@ -17,6 +17,7 @@ from cluster_core.common.ports import DATA
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.raft import Configuration
 from cluster_core.replication.consistency_check import ConsistencyChecker
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
@@ -60,6 +61,7 @@ class Leader:
             failed=None,
             comparing=False,
             horizon=0,
+            mode=Mode(),
             raft=SimpleNamespace(configuration=Configuration.of([1, 2, 3], [4]), voters=(1, 2, 3)),
             require_intact=lambda: None,
         )
