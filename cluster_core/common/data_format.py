@@ -37,7 +37,7 @@ __all__ = [
     "sync_folder",
 ]
 
-FORMAT_VERSION: Final = 7
+FORMAT_VERSION: Final = 8
 """Incremented when older data becomes unreadable or older programs would misread new data.
 
 - 2: keys identify entities by 8 bytes.
@@ -46,6 +46,7 @@ FORMAT_VERSION: Final = 7
 - 5: SST files in Raft logs, which it skips, and a third column family.
 - 6: the data that a restore stages in that family is stored by column.
 - 7: the features of cluster version 8 (``versions.py``).
+- 8: the data of format 7, in a cluster that uses the messages of cluster version 9.
 """
 
 FORMAT_AT_START: Final = 6

@@ -10,6 +10,9 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+VALIDATION_ROUNDS: Final = 9
+"""Leaders validate read sets without a log entry, and queue the writers of an entity."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 
