@@ -33,6 +33,7 @@ from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable
 from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
 from cluster_core.replication.segments import SegmentIndex, is_segment
+from cluster_core.replication.writer_queue import WriterQueue
 from cluster_core.storage import keys, mvcc
 
 __all__ = ["HISTORY", "Draft", "Evaluation", "timed_since"]
@@ -75,6 +76,7 @@ class Evaluation:
         self.is_timed = timed_since(engine, group) is not None
         """True if idempotency records are also indexed by time."""
         self.locks = LockTable()
+        self.writers = WriterQueue()
         self.segments = SegmentIndex()
         self.held: dict[bytes, tuple[Intent, ReadSetMatcher]] = {}
         """The undecided intents that have a read set, by transaction."""
@@ -306,6 +308,8 @@ class Evaluation:
         versions, self._last_writer = self._versions, at
         if timestamp > self._last_written:
             self._note_written(timestamp)
+        if self.writers.held:
+            self.writers.written(writes)
         for user_key, value in writes:
             if not value and user_key in versions and keys.is_entity(user_key):
                 self._owners[user_key] = self.owner(user_key)

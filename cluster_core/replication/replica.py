@@ -253,6 +253,7 @@ class Replica:
             if self.evaluation is not None:
                 lost = NoLeader("leadership was lost; ask again")
                 self.evaluation.locks.abandon(lost)
+                self.evaluation.writers.abandon()
                 self.evaluation = None
                 self._fail_durable_waiters()
                 self._leading_waiters.fail(lost)
@@ -664,4 +665,5 @@ class Replica:
         self._role_waiters.tell(None)
         if self.evaluation is not None:
             self.evaluation.locks.abandon(error)
+            self.evaluation.writers.abandon()
             self.evaluation = None

@@ -87,6 +87,7 @@ from cluster_core.server.ready_servers import ReadyServers
 from cluster_core.server.repair import Replacements
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.placement.table import GroupTable, smallest_quorum
+from cluster_core.txn.advisory_locks import AdvisoryLocks
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.edge_batches import Bundles
@@ -98,6 +99,7 @@ from cluster_core.txn.recovery import Recovery
 from cluster_core.txn.resolution import IntentResolver
 from cluster_core.txn.sweep import Sweep
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
+from cluster_core.txn.validation_round import ValidationRounds
 
 if TYPE_CHECKING:
     from cluster_core.coordinator.search.indexes import SearchIndexes
@@ -349,6 +351,8 @@ class Server:
         clock, config = self.clock, self.config
         count = self.initial_cluster.partition_count
         self.participant = Participant(self.router, clock, config)
+        self.validation = ValidationRounds(self.router, self.leaders, clock, config.limits)
+        self.advisory_locks = AdvisoryLocks(self.router)
         deletion = EdgeDeletion(self.router, self.engine, clock, config, count)
         self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
         recovery = Recovery(self.router, self.participant, self._resolver, clock, config)
@@ -780,6 +784,7 @@ class Server:
         if "searches" in vars(self):
             await self.searches.close()
         await self.reads.close()
+        self.validation.close()
         await self._resolver.close()
         await self.participant.close()
         await self.host.stop()

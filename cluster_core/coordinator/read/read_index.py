@@ -1,51 +1,30 @@
 """Batched ReadIndex: linearizable reads of single partitions, in rounds that all readers share.
 
-In one round, the reading server queries the servers with voters of the wanted groups. Each leader
-responds with its applied index and the timestamp at that index. This read index is valid once a
-quorum has confirmed the leader (``confirmed_leaders.py``), and then covers every write acknowledged
-before the round began. Any replica that has applied the index serves the read at that timestamp, so
-it reveals nothing that the leader's acknowledgement barrier would hold
-(``replication/ack_barrier.py``).
+In a quorum round (``replication/quorum_rounds.py``), each leader responds with its applied index
+and the timestamp at that index. This read index covers every write that was acknowledged before the
+round began. Any replica that has applied the index serves the read at that timestamp, so it reveals
+nothing that the leader's acknowledgement barrier would hold (``replication/ack_barrier.py``).
 
-If the reader and the leader form a quorum, only the leader is queried. Knowledge of leaders and
-voters may be stale, so a round that falls short continues with all other servers. The leader's own
-configuration defines the quorum.
-
-A leader must be confirmed after a read begins, so readers that arrive during a round share the next
-one. A round costs one frame to and from each server, for any number of partitions and readers.
+If the reader and the leader form a quorum, only the leader is queried.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.errors import KotobaError, NoLeader, Unavailable
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here, Leader
+from cluster_core.replication.quorum_rounds import QuorumRounds, Round
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import PeerRpc, read_answer
 
 __all__ = ["ReadIndex", "ReadIndexBatcher"]
-
-PATIENCE_S: Final = 1.0
-"""The timeout for a response. A reader that waits for a stalled leader cannot learn it sooner."""
-
-OVERTAKE_S: Final = 0.005
-"""A round that takes longer no longer delays the next: it may wait for a stalled server that most
-readers do not need.
-"""
-
-ASK_OTHERS_S: Final = 0.05
-"""After this long, a round also queries the other servers."""
 
 FLOOR_TIMEOUT_S: Final = 0.005
 """The longest that a leader delays its response to reach its read floor. It rarely waits, and then
@@ -79,154 +58,74 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode_request = msgspec.msgpack.Decoder(_Request).decode
 _decode_response = msgspec.msgpack.Decoder(_Response).decode
 
-_Readers = dict[GroupId, list[asyncio.Future[ReadIndex]]]
+_Readers = list[asyncio.Future[ReadIndex]]
 
 
-class _Round:
-    """One ReadIndex round.
+class ReadIndexBatcher(QuorumRounds[_Readers, _Response]):
+    """Runs ReadIndex rounds for local readers, and responds to those of peers.
 
-    ``readers`` have no read index yet, ``asked`` are the servers that have not responded, and
-    ``others`` are queried if those do not suffice.
+    A round's questions are the readers of each group.
     """
 
-    __slots__ = ("answers", "asked", "began", "others", "readers", "timers")
-
-    def __init__(self, readers: _Readers, others: frozenset[NodeId]) -> None:
-        self.began = asyncio.get_running_loop().time()
-        self.timers: list[asyncio.TimerHandle] = []
-        self.readers = readers
-        self.others = others
-        self.asked: set[NodeId] = set()
-        self.answers: dict[NodeId, _Response] = {}
-
-
-class ReadIndexBatcher:
-    """Runs ReadIndex rounds for local readers, and responds to those of peers."""
-
     def __init__(self, router: Router, leaders: ConfirmedLeaders) -> None:
-        self._router = router
-        self._host = router.host
-        self._rpc: PeerRpc = router.rpc
-        self._leaders = leaders
-        self._waiting: _Readers = {}
-        """The readers of the next round."""
-        self._latest: _Round | None = None
-        """The running round that delays the next one."""
-        self._unsettled: dict[_Round, None] = {}
-        """All rounds that still have readers."""
+        super().__init__(router, leaders, "moments", _decode_response)
         self._tasks: set[asyncio.Task[None]] = set()
         self._rpc.handle_at_once("moments", self._serve)
 
     def of(self, group: GroupId) -> asyncio.Future[ReadIndex]:
         """A future for the read index of ``group``. Fails with NoLeader or Unavailable."""
-        if self._host.is_closed:
-            raise Unavailable(f"{self._router.node_id} is stopping")
-        loop = asyncio.get_running_loop()
-        if not self._waiting:
-            if (latest := self._latest) is None:
-                loop.call_soon(self._begin)
-            else:
-                latest.timers.append(loop.call_at(latest.began + OVERTAKE_S, self._next, latest))
-        moment: asyncio.Future[ReadIndex] = loop.create_future()
-        self._waiting.setdefault(group, []).append(moment)
-        return moment
+        readers = self._next_questions().setdefault(group, [])
+        readers.append(asyncio.get_running_loop().create_future())
+        return readers[-1]
 
-    async def close(self) -> None:
-        stopping = Unavailable(f"{self._router.node_id} is stopping")
-        for readers in [self._waiting, *(round_.readers for round_ in self._unsettled)]:
-            _fail(readers, stopping)
+    async def stop(self) -> None:
+        self.close()
         for task in sorted(self._tasks, key=lambda task: task.get_name()):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     # The reading server.
 
-    def _begin(self) -> None:
-        readers, self._waiting = self._waiting, {}
-        peers, first = self._rpc.peers, self._first_asked(readers)
-        round_ = self._latest = _Round(readers, peers - first)
-        self._unsettled[round_] = None
-        self._ask(round_, peers & first)
-        round_.asked.add(self._router.node_id)
-        if round_.others:
-            loop = asyncio.get_running_loop()
-            round_.timers.append(loop.call_later(ASK_OTHERS_S, self._ask_others, round_))
-        self._answer(sorted(readers), partial(self._take, round_, self._router.node_id))
-
-    def _first_asked(self, groups: Collection[GroupId]) -> frozenset[NodeId]:
+    def _first_asked(self, questions: dict[GroupId, _Readers]) -> frozenset[NodeId]:
         """The servers to query first.
 
         A remote leader must respond anyway, and may suffice. A local leader needs any of its
         voters, so all are queried and the fastest counts.
         """
         leaders = set()
-        for group in groups:
+        for group in questions:
             replica = self._host.replicas.get(group)
             if replica is None or replica.leader is None or not _decides_with_leader(replica):
-                return self._router.electorate(groups)
+                return self._router.electorate(questions)
             leaders.add(replica.leader)
         return frozenset(leaders)
 
-    def _ask(self, round_: _Round, peers: frozenset[NodeId]) -> None:
-        groups = sorted(round_.readers)
-        for peer in sorted(peers):
-            request = _Request(self._leaders.known_version(peer), groups)
-            answer = self._rpc.ask(peer, "moments", _encode(request), deadline=within(PATIENCE_S))
-            round_.asked.add(peer)
-            answer.add_done_callback(partial(self._answered, round_, peer))
+    def _request(self, questions: dict[GroupId, _Readers], peer: NodeId) -> bytes:
+        return _encode(_Request(self._leaders.known_version(peer), sorted(questions)))
 
-    def _ask_others(self, round_: _Round) -> None:
-        """Query the remaining servers, because the first are too few or too slow."""
-        if round_.readers:
-            others, round_.others = round_.others, frozenset()
-            self._ask(round_, others)
+    def _respond_here(
+        self, questions: dict[GroupId, _Readers], give: Callable[[_Response], None]
+    ) -> None:
+        self._answer(sorted(questions), give)
 
-    def _answered(self, round_: _Round, peer: NodeId, answer: asyncio.Future[bytes]) -> None:
-        self._take(round_, peer, read_answer(answer, _decode_response))
-
-    def _take(self, round_: _Round, node: NodeId, answer: _Response | None) -> None:
-        """Record the response of ``node``, or its failure if ``answer`` is None."""
-        round_.asked.discard(node)
-        if answer is not None:
-            self._leaders.learn(node, answer.version, answer.table)
-            round_.answers[node] = answer
-        self._settle(round_)
-
-    def _settle(self, round_: _Round) -> None:
-        """Resolve the readers whose leaders the responses confirm."""
-        if not round_.readers:
-            return
-        versions = {node: answer.version for node, answer in round_.answers.items()}
-        confirmed = self._leaders.confirmed(versions)
-        for group in list(round_.readers):
+    def _resolve(
+        self, round_: Round[_Readers, _Response], confirmed: Mapping[GroupId, Leader]
+    ) -> None:
+        for group in list(round_.questions):
             leader = confirmed.get(group)
             if leader is None:
                 continue
-            moment = round_.answers[leader.node].moments.get(group)
+            moment = round_.responses[leader.node].moments.get(group)
             if moment is None:
                 continue
             if group not in self._host.replicas:
                 self._router.learn(group, leader.node)
-            for reader in round_.readers.pop(group):
+            for reader in round_.questions.pop(group):
                 if not reader.done():
                     reader.set_result(moment)
-        if round_.readers and not round_.asked:
-            self._ask_others(round_)
-        if not round_.asked:
-            _fail(round_.readers, NoLeader("not every partition's leader has answered"))
-        if not round_.readers:
-            del self._unsettled[round_]
-            for timer in round_.timers:
-                timer.cancel()
-            self._next(round_)
 
-    def _next(self, round_: _Round) -> None:
-        """Let the next round start without waiting for ``round_``."""
-        if self._latest is not round_:
-            return
-        self._latest = None
-        if self._waiting:
-            asyncio.get_running_loop().call_soon(self._begin)
+    def _futures(self, question: _Readers) -> _Readers:
+        return question
 
     # The queried server.
 
@@ -291,14 +190,6 @@ def _decides_with_leader(replica: Replica) -> bool:
     """True if the replica is a follower that forms a quorum with its leader."""
     voters = replica.raft.voters
     return len(voters) <= 3 and replica.id in voters and not replica.is_leader
-
-
-def _fail(readers: _Readers, error: KotobaError) -> None:
-    for waiting in readers.values():
-        for reader in waiting:
-            if not reader.done():
-                reader.set_exception(error)
-    readers.clear()
 
 
 def _newest(answer: _Response) -> Timestamp:

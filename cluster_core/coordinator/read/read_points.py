@@ -135,7 +135,7 @@ class Reads:
 
     async def close(self) -> None:
         await self.rounds.close()
-        await self._read_indexes.close()
+        await self._read_indexes.stop()
 
     # Read points.
 
