@@ -13,7 +13,7 @@ from cluster_core.replication.segments import is_segment
 from cluster_core.storage import RocksEngine, keys
 from tests.formats.folder import KEPT, as_text, opened, read_all, unpack
 
-FORMATS = ["format-2", "format-3", "format-4", "format-5", "format-6", "format-7"]
+FORMATS = [f"format-{number}" for number in range(2, FORMAT_VERSION + 1)]
 """The formats that this version opens. Dropping one requires a way out: export and import."""
 
 TABLES = (

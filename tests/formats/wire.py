@@ -87,6 +87,7 @@ COMMAND: Final = Command(
 INITIAL_CLUSTER: Final = InitialCluster.of(
     [Profile("node1", "its store", "a:1", "zone", "voter", "b:1")],
     config=cluster_core.ClusterConfig(),
+    version=8,
 )
 OFFER: Final = SnapshotOffer(1, 2, 3, 4, 5, 4)
 
