@@ -154,7 +154,8 @@ def run(
 ) -> Run:
     """Run ``seed``. Any failure raises an AssertionError whose message starts with the seed.
 
-    Every third seed uses a short history retention, and every fifth is ``impatient``.
+    Every third seed uses a short history retention, and every fifth is ``impatient``. Every seventh
+    starts at the previous cluster version and upgrades, except with ``only`` or ``turnover``.
 
     - ``nodes``: the number of servers. Above the replication factor, no server has all partitions.
     - ``only``: the kinds of faults to inject (``chaos.py``).
@@ -211,6 +212,8 @@ def run(
     async def scenario(world: World) -> None:
         worlds.append(world)
         trouble = Chaos(world, pace=pace, turnover=turnover, only=only) if chaos else None
+        if trouble is not None and not (only or turnover) and seed % 7 == 5:
+            trouble.hold_back_version()
         banks.append(Bank(world, history))
         watches.append(Watch(world))
         workers: list[Client] = [

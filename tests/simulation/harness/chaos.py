@@ -9,7 +9,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.ports import Protocols
 from cluster_core.errors import KotobaError, StorageFailed
+from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.turnover import Turnover
 from tests.simulation.harness.world import RESERVE_BYTES, SimNode, World
@@ -41,6 +43,7 @@ class Chaos:
         self._longer: set[asyncio.Task[None]] = set()
         self._wrong: SimNode | None = None
         """The server whose clock currently has a large error."""
+        self._outdated: SimNode | None = None
         self._faults: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._crash,
             self._crash,
@@ -76,7 +79,17 @@ class Chaos:
             assert known.issuperset(only), f"no such fault: {sorted(set(only) - known)}"
             self._faults = [fault for fault in self._faults if fault.__name__[1:] in only]
 
+    def hold_back_version(self) -> None:
+        """Make the cluster start at the previous version, because one server supports no later one.
+
+        Call this before the servers start. :meth:`run` upgrades that server at a random time.
+        """
+        self._outdated = self._some_node()
+        self._outdated.protocols = Protocols(SPOKEN.oldest, SPOKEN.newest - 1)
+
     async def run(self, until: float) -> None:
+        if self._outdated is not None:
+            self._under_way.add(asyncio.ensure_future(self._upgrade(self._outdated, until)))
         while True:
             await asyncio.sleep(self.random.expovariate(1 / self.pace))
             if self.world.loop.time() >= until:
@@ -118,6 +131,15 @@ class Chaos:
     def _some_time(self, longest: float) -> float:
         """Draw a duration, biased to short ones, so that faults fall on both sides of timeouts."""
         return longest * self.random.random() ** 2
+
+    async def _upgrade(self, node: SimNode, until: float) -> None:
+        await asyncio.sleep(self.random.uniform(0, until - self.world.loop.time()))
+        self.world.note(f"{node.name} is upgraded")
+        node.protocols = SPOKEN
+        if node.alive:
+            await node.crash()
+            if not node.alive:
+                node.start()
 
     async def _crash(self) -> None:
         node = self._some_node()

@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.runs import run
 from tests.simulation.schedules.steps import led_by
@@ -49,6 +50,13 @@ def test_a_restarted_single_server_does_not_wait_for_an_election_timeout() -> No
 @pytest.mark.parametrize("seed", range(100, 110))
 def test_invariants_hold_under_faults(seed: int) -> None:
     run(seed)
+
+
+@pytest.mark.parametrize("seed", [5, 12, 19])
+def test_cypher_stays_serializable_while_the_cluster_version_rises(seed: int) -> None:
+    made = run(seed, seconds=8, clients=1, bank_clients=1, cypher_clients=4)
+    assert any(line.endswith("is upgraded") for line in made.world.trace)
+    assert {node.folder_version for node in made.world.nodes} == {SPOKEN.newest}
 
 
 def test_the_same_seed_gives_the_same_run() -> None:
