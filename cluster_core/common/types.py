@@ -73,6 +73,9 @@ Consistency = Literal["strong", "read_your_writes", "eventual"]
 META_GROUP: Final = 0
 """The Raft group that replicates the catalog, such as replica placement and indexes."""
 
+FIRST_PARTITION_GROUP: Final = 1
+"""A loop over all partitions may add this instead of calling :func:`group_of` for each."""
+
 
 def name_of(node: NodeId) -> NodeName:
     """Return the server name in a member id: ``node2`` for ``node2#7``."""

@@ -59,8 +59,8 @@ class QueryHost(Protocol):
         """Return the property indexes on ``labels`` that are known to be READY everywhere."""
         ...
 
-    def serving_node(self, partition: int, point: ReadPoint) -> NodeId:
-        """Choose a server with a replica of ``partition``, preferring this one if it may serve.
+    def serving_nodes(self, partitions: Iterable[int], point: ReadPoint) -> dict[int, NodeId]:
+        """Choose a server with a replica of each partition, preferring this one if it may serve.
 
         Raises NoLeader if ``point`` was made for a local replica that has since moved.
         """
@@ -85,8 +85,8 @@ class QueryHost(Protocol):
         """Return when the local replica of ``partition`` has applied ``index``."""
         ...
 
-    def require_history(self, partition: int, timestamp: Timestamp) -> object:
-        """Check that the local replica can serve ``timestamp``, and return its identity.
+    def require_histories(self, partitions: Iterable[int], timestamp: Timestamp) -> list[object]:
+        """Check that the local replicas can serve ``timestamp``, and return their identities.
 
         Raises NoLeader without a local replica, and HistoryCollected if the versions are no longer
         kept. Call it again after reading, because garbage collection may overtake the read. A

@@ -54,7 +54,7 @@ async def run_task_bytes(host: QueryHost, request: bytes) -> bytes:
 async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget) -> Result:
     """Run ``task`` here. Raises ReadAgain, and what the host raises when it cannot serve."""
     partitions = partitions_of(task)
-    replicas = [host.require_history(partition, point.timestamp) for partition in partitions]
+    replicas = host.require_histories(partitions, point.timestamp)
     unsettled = host.unsettled(partitions, point)
     for partition in unsettled:
         index = point.applied.get(partition)
@@ -64,7 +64,7 @@ async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget
         result = await _run(task, TaskContext(host, point, budget, unsettled))
     except StorageDamaged as error:  # this server is about to give up its replicas
         raise NoLeader(f"the store of {host.node_id} is damaged; retry the request") from error
-    if replicas != [host.require_history(partition, point.timestamp) for partition in partitions]:
+    if replicas != host.require_histories(partitions, point.timestamp):
         raise NoLeader("a replica was replaced while it was read; retry the request")
     return result
 

@@ -12,6 +12,7 @@ the caller can yield to the event loop.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import lru_cache
 from itertools import chain
 from typing import Final
 
@@ -28,8 +29,8 @@ from cluster_core.graph.model.values import Value
 from cluster_core.scan.ordering import COMPLEMENT, compile_order
 from cluster_core.scan.plan import OrderBy
 from cluster_core.scan.ranges import is_single_value
-from cluster_core.scan.task_context import TaskContext
-from cluster_core.scan.tasks import Access
+from cluster_core.scan.task_context import PAUSE_AFTER, TaskContext
+from cluster_core.scan.tasks import Access, CountTask, ScanTask
 from cluster_core.storage import keys
 
 __all__ = [
@@ -39,6 +40,7 @@ __all__ = [
     "entry_id",
     "ids_ascending",
     "label_of",
+    "partitions_to_scan",
     "rows_in_order",
     "value_of",
     "values_forwards",
@@ -49,6 +51,7 @@ COLLECT_MAX: Final = 50_000
 enough of them without the property index.
 """
 
+_PLACES_MAX: Final = 4_096
 _SEEK_WORK: Final = 3
 """Opening a range takes as long as reading this many records."""
 _SUFFIX: Final = ID_BYTES + 8
@@ -66,8 +69,15 @@ class IndexRefused(Exception):
     """The property index is unusable here; the task falls back to the label index."""
 
 
+@lru_cache(_PLACES_MAX)
+def _keys_of(partition: int, index: int, kind: int) -> tuple[bytes, bytes]:
+    """Return the key of an index's definition in a partition, and the prefix of its entries."""
+    group = group_of(partition)
+    return keys.index_definition(group, index), keys.values_prefix(group, index, kind)
+
+
 def _require_usable(access: Access, partition: int, work: TaskContext) -> None:
-    value = work.engine.get(DATA, keys.index_definition(group_of(partition), access.index))
+    value = work.engine.get(DATA, _keys_of(partition, access.index, EDGE)[0])
     definition = None if value is None else decode_definition(value)
     if (
         definition is None
@@ -75,6 +85,27 @@ def _require_usable(access: Access, partition: int, work: TaskContext) -> None:
         or definition.since > work.timestamp
     ):
         raise IndexRefused
+
+
+def partitions_to_scan(task: ScanTask | CountTask, work: TaskContext) -> Iterator[int]:
+    """Yield the task's partitions in order, except settled ones that have no entry in its ranges.
+
+    A selective lookup finds nothing in most partitions. A seek shows that much faster than a scan.
+    """
+    access, time_slice, first = task.access, work.time_slice, work.engine.first
+    unsettled = set(work.unsettled)
+    for partition in sorted(set(task.partitions)):
+        if not access.index or partition in unsettled or time_slice.work >= PAUSE_AFTER:
+            yield partition
+            continue
+        _, prefix = _keys_of(partition, access.index, task.kind)
+        for begin, end in access.ranges:
+            time_slice.work += 1
+            if first(DATA, prefix + begin, prefix + end):
+                yield partition
+                break
+        else:
+            _require_usable(access, partition, work)
 
 
 def entry_batches(

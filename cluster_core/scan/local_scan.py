@@ -24,6 +24,7 @@ from cluster_core.scan.local_index import (
     entry_id,
     ids_ascending,
     label_of,
+    partitions_to_scan,
     rows_in_order,
     value_of,
     values_forwards,
@@ -71,7 +72,7 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
     wanted = _filter_of(task, work)
     result = ScanResult(0, [])
     size = 0
-    for partition in sorted(set(task.partitions)):
+    for partition in partitions_to_scan(task, work):
         after = _after_in(partition, task.after)
         if after is None:
             continue
@@ -158,7 +159,7 @@ async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
     wanted = _filter_of(task, work)
     best = _TopK(task.limit + 1, work.budget.bytes)
     order = compile_order(task.order_by)
-    for partition in sorted(set(task.partitions)):
+    for partition in partitions_to_scan(task, work):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         here = _pack_u16(partition)
         for pairs in _in_any_order(task.access, task.kind, partition, work):
@@ -191,7 +192,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
     streams: list[Iterator[Row | None]] = []
     heads: list[tuple[Row, int]] = []
     fits = RecordFilter(task.kind, task.labels, task.where).fits
-    for partition in sorted(set(task.partitions)):
+    for partition in partitions_to_scan(task, work):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         (order,) = task.order_by
         stream = rows_in_order(task.access, task.kind, order, partition, task.after, work)
@@ -296,7 +297,7 @@ async def _count(task: CountTask, work: TaskContext) -> CountResult:
     """Count at about 1 µs per entity from the index alone, or 7 µs if records are read."""
     groups = _Groups(task.groups_max, work.budget.bytes)
     enter = _enter_entries if task.access.counts(task.group_by) else _enter_records
-    for partition in sorted(set(task.partitions)):
+    for partition in partitions_to_scan(task, work):
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
         for _ in enter(task, partition, groups, work):
             await work.yield_if_used_up()

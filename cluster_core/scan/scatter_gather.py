@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from itertools import filterfalse
 from typing import Any, Final, TypeVar, cast
 
 import msgspec
@@ -173,12 +174,20 @@ class ScatterGather:
     def homes(self, names: Iterable[Name]) -> list[int]:
         return partitions_of(names, self.host.partition_count)
 
-    def by_node(self, partitions: Iterable[int]) -> dict[NodeId, list[int]]:
+    def by_node(self, partitions: Sequence[int]) -> dict[NodeId, list[int]]:
         """Group ``partitions`` by the server that serves them."""
         nodes: dict[NodeId, list[int]] = {}
+        serving = self._choose(partitions)
         for partition in partitions:
-            nodes.setdefault(self.node_of(partition), []).append(partition)
+            nodes.setdefault(serving[partition], []).append(partition)
         return nodes
+
+    def _choose(self, partitions: Iterable[int]) -> dict[int, NodeId]:
+        """Return the server of each partition read so far, now including ``partitions``."""
+        serving = self._serving
+        if new := dict.fromkeys(filterfalse(serving.__contains__, partitions)):
+            serving |= self.host.serving_nodes(new, self.point)
+        return serving
 
     def vertices_by_server(self, vertices: list[EntityId]) -> dict[NodeId, list[EntityId]]:
         """Group ``vertices`` by the server that serves them."""
@@ -190,19 +199,16 @@ class ScatterGather:
             nodes.setdefault(self.node_of(partition), []).append(vertex)
         return nodes
 
-    def _only_server(self, partitions: Iterable[int]) -> NodeId | None:
+    def _only_server(self, partitions: Sequence[int]) -> NodeId | None:
         """Return the server that serves all ``partitions``, if one does."""
-        servers = set(map(self.node_of, dict.fromkeys(partitions)))
+        servers = set(map(self._choose(partitions).__getitem__, partitions))
         return servers.pop() if len(servers) == 1 else None
 
     def every_partition(self) -> dict[NodeId, list[int]]:
         return self.by_node(range(self.host.partition_count))
 
     def node_of(self, partition: int) -> NodeId:
-        node = self._serving.get(partition)
-        if node is None:
-            node = self._serving[partition] = self.host.serving_node(partition, self.point)
-        return node
+        return self._serving.get(partition) or self._choose((partition,))[partition]
 
     async def ask(
         self,
@@ -522,14 +528,15 @@ def _only_marked(entries: Adjacency, marks: list[bool], weights: list[Value]) ->
 async def decode_rows(
     versions: Iterable[Stored], decoded: Sequence[dict[str, Value]] = ()
 ) -> list[Entity]:
-    """Decode records, at about 2 µs each, yielding to the event loop between chunks.
+    """Decode records, at about 2 µs each, yielding to the event loop after each full chunk.
 
     ``decoded`` has the properties of the leading versions, if they are known.
     """
     entities: list[Entity] = []
     for chunk in in_chunks(versions, PAUSE_AFTER):
         entities += decode_chunk(chunk, decoded[len(entities) : len(entities) + len(chunk)])
-        await asyncio.sleep(0)
+        if len(chunk) == PAUSE_AFTER:
+            await asyncio.sleep(0)
     return entities
 
 

@@ -72,7 +72,7 @@ class TaskContext:
 
     async def settle_all(self, partition: int, *, skip_detach_locks: bool) -> None:
         """Wait for all intents in ``partition``; see :meth:`QueryHost.settle`."""
-        if not self.point.skip_intents:
+        if partition in self.unsettled and not self.point.skip_intents:
             await self.host.settle(
                 partition, self.timestamp, None, skip_detach_locks=skip_detach_locks
             )

@@ -276,7 +276,8 @@ class Queries:
             return point.timestamp
         for partition in range(self._reads.partition_count):
             leader = self._router.leader(group_of(partition))
-            if self._reads.serving_node(partition, point) not in (self._reads.node_id, leader):
+            server = self._reads.serving_nodes([partition], point)[partition]
+            if server not in (self._reads.node_id, leader):
                 return 0
         return self._follower_reads.complete_here()
 

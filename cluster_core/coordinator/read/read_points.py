@@ -19,6 +19,7 @@ from cluster_core.common.deadlines import Expiry, Milliseconds, in_ms, left_ms, 
 from cluster_core.common.hlc import HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import (
+    FIRST_PARTITION_GROUP,
     Digest,
     EntityId,
     Name,
@@ -292,21 +293,24 @@ class Reads:
     def node_id(self) -> NodeId:
         return self._router.node_id
 
-    def serving_node(self, partition: int, point: ReadPoint) -> NodeId:
-        group = group_of(partition)
-        replica = self._router.host.replicas.get(group)
-        if replica is not None and replica.failed is None:
-            return self._router.node_id
-        if partition not in point.applied and not point.skip_intents:
-            raise NoLeader(f"partition {partition} moved away before it was read; ask again")
-        return self._node_with(partition)
+    def serving_nodes(self, partitions: Iterable[int], point: ReadPoint) -> dict[int, NodeId]:
+        replicas, here, servers = self._router.host.replicas, self._router.node_id, {}
+        for partition in partitions:
+            replica = replicas.get(partition + FIRST_PARTITION_GROUP)
+            if replica is not None and replica.failed is None:
+                servers[partition] = here
+            elif partition in point.applied or point.skip_intents:
+                servers[partition] = self._node_with(partition)
+            else:
+                raise NoLeader(f"partition {partition} moved away before it was read; ask again")
+        return servers
 
     def _node_with(self, partition: int) -> NodeId:
         """Another server with a replica, preferably the leader."""
-        group, peers = group_of(partition), self._router.rpc.peers
-        nodes = self._router.tables[group].nodes
-        in_reach = (node for node in nodes if node in peers)
-        return self._router.leader(group) or next(in_reach, nodes[0])
+        if leader := self._router.leader(group := group_of(partition)):
+            return leader
+        nodes, peers = self._router.tables[group].nodes, self._router.rpc.peers
+        return next((node for node in nodes if node in peers), nodes[0])
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
         limits = self._config.limits  # the task has its own deadline
@@ -326,7 +330,7 @@ class Reads:
         return [
             partition
             for partition in partitions
-            if (replica := replicas.get(group_of(partition))) is None
+            if (replica := replicas.get(partition + FIRST_PARTITION_GROUP)) is None
             or replica.failed is not None
             or replica.applied < applied.get(partition, 0)
             or replica.intents
@@ -338,7 +342,19 @@ class Reads:
             raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
         await self._block(replica.reached(index))
 
+    def require_histories(self, partitions: Iterable[int], timestamp: Timestamp) -> list[object]:
+        replicas = self._router.host.replicas
+        return [
+            replica
+            if (replica := replicas.get(partition + FIRST_PARTITION_GROUP)) is not None
+            and replica.mode.name == "open"
+            and replica.horizon <= timestamp >= replica.mode.begins
+            else self.require_history(partition, timestamp)
+            for partition in partitions
+        ]
+
     def require_history(self, partition: int, timestamp: Timestamp) -> object:
+        """As :meth:`require_histories` for one partition, in any mode."""
         replica = self._router.host.replicas.get(group_of(partition))
         if replica is None:
             raise NoLeader(f"{self.node_id} has no replica of partition {partition}")

@@ -170,8 +170,8 @@ class VersionSource:
         This server comes last, so that a build does no local work in vain if a peer refuses.
         """
         servers: dict[NodeId, list[Partition]] = {}
-        for partition in partitions:
-            servers.setdefault(self._reads.serving_node(partition, point), []).append(partition)
+        for partition, server in self._reads.serving_nodes(partitions, point).items():
+            servers.setdefault(server, []).append(partition)
         return dict(sorted(servers.items(), key=lambda it: it[0] == self._reads.node_id))
 
     async def pages(

@@ -225,9 +225,29 @@ async def test_an_ordered_limit_reads_only_the_first_entries(
     assert result.statistics.index == "Person.name"
 
 
+async def test_a_lookup_opens_a_scan_only_in_settled_partitions_with_an_entry(people, monkeypatch):
+    index(people, "Person", "name")
+    scanned, entries = [], local_index._entries
+
+    def recording(access, begin, end, partition, work):
+        scanned.append(partition)
+        return entries(access, begin, end, partition, work)
+
+    monkeypatch.setattr(local_index, "_entries", recording)
+    for node in people.rpc.values():
+        node.is_settled = True
+    where = Comparison("name", "in", ["absent", "n0007"])
+    (row,) = (await people.ask(FindNodes(labels=("Person",), where=where))).rows
+    assert row.properties["name"] == "n0007"
+    assert set(scanned) == {people.home(row.digest)}
+
+
+@pytest.mark.parametrize("is_settled", [False, True])
 async def test_a_scan_of_an_index_being_dropped_falls_back_to_the_label_index(
-    people: TwoNodes,
+    people: TwoNodes, is_settled: bool
 ) -> None:
+    for node in people.rpc.values():
+        node.is_settled = is_settled
     building = people.begin_index("Person", "age")
     ready = people.finish_index(building)
     people.drop_index(ready, known=False)

@@ -83,6 +83,8 @@ class QueryNode:
         self.fault: Exception | None = None
         """Raised by the next settle."""
         self.delay = 0.0
+        self.is_settled = False
+        """True if no partition has intents or lags."""
         self.kept_since: Timestamp = 0
         self.replica: ReplicaId = 1
         """Of each partition."""
@@ -102,9 +104,12 @@ class QueryNode:
     def indexes(self, labels) -> list[IndexDefinition]:
         return [one for one in self.known if one.label in labels]
 
-    def serving_node(self, partition: int, point: ReadPoint | None = None) -> NodeId:
+    def serving_node(self, partition: int) -> NodeId:
         names = sorted(self._rpc)
         return names[partition % len(names)]
+
+    def serving_nodes(self, partitions, point) -> dict[int, NodeId]:
+        return {partition: self.serving_node(partition) for partition in partitions}
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
         self.requests += 1
@@ -112,17 +117,20 @@ class QueryNode:
         return await run_task_bytes(self._rpc[node], task)
 
     def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
-        return list(partitions)
+        return [it for it in partitions if not self.is_settled or self._is_remote(it)]
+
+    def _is_remote(self, partition: int) -> bool:
+        return self.serving_node(partition) != self.node_id
 
     async def wait_applied(self, partition: int, index: int) -> None:
         assert self.serving_node(partition) == self.node_id
         self.waited.append((partition, index))
 
-    def require_history(self, partition: int, timestamp: Timestamp) -> ReplicaId:
-        assert self.serving_node(partition) == self.node_id
+    def require_histories(self, partitions, timestamp: Timestamp) -> list[ReplicaId]:
+        assert all(self.serving_node(partition) == self.node_id for partition in partitions)
         if timestamp < self.kept_since:
             raise HistoryCollected("it is older than the retained history")
-        return self.replica
+        return [self.replica] * len(partitions)
 
     def horizon(self, partition: int) -> Timestamp:
         return self.kept_since

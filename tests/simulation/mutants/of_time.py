@@ -173,6 +173,7 @@ def measures_staleness_by_local_clock(patch: pytest.MonkeyPatch) -> None:
 def reads_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """A read below the GC threshold returns the versions that remain."""
     patch.setattr(Reads, "require_history", lambda *_: None)
+    patch.setattr(Reads, "require_histories", lambda *_: [])
 
 
 def skips_gc_threshold_recheck(patch: pytest.MonkeyPatch) -> None:
@@ -180,7 +181,7 @@ def skips_gc_threshold_recheck(patch: pytest.MonkeyPatch) -> None:
 
     async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget) -> Result:
         for partition in local.partitions_of(task):
-            host.require_history(partition, point.timestamp)
+            host.require_histories([partition], point.timestamp)
             index = point.applied.get(partition)
             if index is not None:
                 await host.wait_applied(partition, index)

@@ -187,13 +187,14 @@ class ReadTracker:
                 found[partition] = ReadSet(since, [], [], predicates)
             return found[partition]
 
-        for partition in range(self._partition_count if predicates else 0):
-            of(partition)
         for entries in self._entries.values():
             for group, user_keys in entries.by_group.items():
                 of(_partition_in(group)).entries.extend(user_keys)
         for group, prefixes in self._lists.by_group.items():
             of(_partition_in(group)).lists.extend(prefixes)
+        if predicates:
+            only_predicates = ReadSet(since, [], [], predicates)
+            found = dict.fromkeys(range(self._partition_count), only_predicates) | found
         return list(found.items())
 
 
