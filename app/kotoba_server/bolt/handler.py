@@ -7,7 +7,7 @@ message, so a revoked key can neither send further requests nor commit an open t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from math import inf
 from secrets import token_hex
@@ -21,8 +21,16 @@ from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
-from kotoba_server.bolt.messages import Greeting, Options, Request
-from kotoba_server.bolt.packstream import Structure, unpack, writer
+from kotoba_server.bolt.messages import (
+    IGNORED,
+    RECORD_HEAD,
+    Greeting,
+    Options,
+    Request,
+    failure,
+    success,
+)
+from kotoba_server.bolt.packstream import Structure, pack, unpack
 from kotoba_server.bolt.results import OpenResult, scalar_records
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
@@ -46,7 +54,6 @@ from kotoba_server.gateway.access import READ, client_of
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
-from kotoba_server.gateway.rendering.nested_json import write_nested
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
 if TYPE_CHECKING:
@@ -63,6 +70,10 @@ _WITH_ELEMENT_IDS: Final = Version(5, 0)
 _COUNTED: Final = ("RUN", "COMMIT")
 """Messages counted in the request metrics. Failures are always counted."""
 
+_DONE: Final = success({})
+_BEGUN: Final = success({"db": DATABASE})
+_HAS_MORE: Final = success({"has_more": True})
+
 
 class BoltHandler:
     """Executes the requests of one connection and buffers the responses in ``out``.
@@ -78,9 +89,9 @@ class BoltHandler:
         flush: Callable[[], Awaitable[None]],
     ) -> None:
         self.session: Final = Session(version, gateway.database.config.limits.open_results_max)
-        self.out: Final = bytearray()
+        self.out = bytearray()
         self._flush = flush
-        self._write = writer(structure_of)
+        self._convert: Callable[[Any], object] = structure_of
         self._revive: Callable[[Structure], object] = revive
         self._response_start = 0
         """Offset in ``out`` of the unsent part of the current response."""
@@ -123,13 +134,13 @@ class BoltHandler:
             if isinstance(request, messages.Goodbye):
                 self.end()
             elif self.session.admits(request):
-                metadata = await self._do(request)
+                response = await self._do(request)
                 self.session.succeed(request)
-                self._respond(messages.success(metadata))
+                self.out += response
                 if name in _COUNTED:
                     self._metrics.observe("bolt", name, 200, perf_counter() - started)
             else:
-                self._respond(messages.IGNORED)
+                self.out += IGNORED
         except Exception as exception:
             del self.out[self._response_start :]
             error = presentable(exception, doing=f"answering {name} of Bolt")
@@ -161,7 +172,7 @@ class BoltHandler:
     def refuse(self, error: KotobaError) -> None:
         """Report ``error`` and end the session."""
         self._access.audit.note_refusal(self._scope, error)
-        self._respond(messages.failure(failure_of(error, self.session.version, commits=False)))
+        self.out += failure(failure_of(error, self.session.version, commits=False))
         self.end()
 
     def end(self) -> None:
@@ -180,24 +191,26 @@ class BoltHandler:
         except StopIteration as read:
             return messages.request_of(read.value)
 
-    async def _do(self, request: Request) -> dict[str, Any]:
+    async def _do(self, request: Request) -> bytes:
+        """Execute ``request``, and return its SUCCESS message."""
+        response = _DONE
         match request:
             case messages.Run():
-                return await self._run(request)
-            case messages.Pull(wanted) | messages.Discard(wanted):
-                return await self._take(wanted, sends=isinstance(request, messages.Pull))
-            case messages.Begin(options):
-                self._begin(options)
-                return {"db": DATABASE}
+                response = await self._run(request)
+            case messages.Pull() | messages.Discard():
+                response = await self._take(request.wanted, sends=type(request) is messages.Pull)
+            case messages.Begin():
+                self._begin(request.options)
+                response = _BEGUN
             case messages.Commit():
-                return await self._commit()
+                response = await self._commit()
             case messages.Route():
-                return await self._route(request)
+                response = success(await self._route(request))
             case messages.Hello():
-                return self._hello(request.greeting)
-            case messages.Logon(token):
-                self._log_on(token.credentials)
-        return {}
+                response = success(self._hello(request.greeting))
+            case messages.Logon():
+                self._log_on(request.token.credentials)
+        return response
 
     def _hello(self, asked: Greeting) -> dict[str, Any]:
         if not self.session.has_logon:
@@ -206,9 +219,9 @@ class BoltHandler:
         metadata = greeting(self._connection_id)
         if self.session.version < _WITH_ELEMENT_IDS:
             if "utc" in (asked.patch_bolt or ()):
-                self._write, metadata["patch_bolt"] = writer(patched_structure_of), ["utc"]
+                self._convert, metadata["patch_bolt"] = patched_structure_of, ["utc"]
             else:
-                self._write, self._revive = writer(legacy_structure_of), legacy_revive
+                self._convert, self._revive = legacy_structure_of, legacy_revive
         return metadata
 
     # Authentication.
@@ -262,7 +275,7 @@ class BoltHandler:
         client.wants_notifications = not self._filter.is_off
         return client
 
-    async def _run(self, run: messages.Run) -> dict[str, Any]:
+    async def _run(self, run: messages.Run) -> bytes:
         self._admit()
         if self._transaction is None:
             self._apply_options(run.options)
@@ -272,7 +285,9 @@ class BoltHandler:
         self._has_committed = self._commits and self._transaction is None
         number = self.session.open(OpenResult(result, bookmark, self._claim.hand_over()))
         took_ms = round(result.elapsed_ms)
-        return {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
+        return success(
+            {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
+        )
 
     async def _execute(self, run: messages.Run) -> CypherResult:
         kind = await self._database.cypher_access(run.statement)
@@ -299,13 +314,13 @@ class BoltHandler:
                     client=self._new_client(run.options),
                 )
 
-    async def _commit(self) -> dict[str, Any]:
+    async def _commit(self) -> bytes:
         assert self._transaction is not None
         self._check()
         self._commits = not self._only_reads
-        return {"bookmark": bookmark_of(await self._transaction.commit())}
+        return success({"bookmark": bookmark_of(await self._transaction.commit())})
 
-    async def _take(self, wanted: messages.RowRange, *, sends: bool) -> dict[str, Any]:
+    async def _take(self, wanted: messages.RowRange, *, sends: bool) -> bytes:
         if not self._has_committed:
             self._check()
         result, left = self.session.result(wanted.qid), wanted.n
@@ -321,13 +336,13 @@ class BoltHandler:
                 if sends:
                     await self._stream(rows)
             if not result.is_exhausted:
-                return {"has_more": True}
+                return _HAS_MORE
         self.session.close(wanted.qid)
         notifications = self._filter.select(result.notifications)
         summary = summary_of(result.part, notifications, self.session.version)
         if result.bookmark is not None:
             summary["bookmark"] = result.bookmark
-        return summary
+        return success(summary)
 
     async def _stream(self, rows: Sequence[Sequence[Any]]) -> None:
         """Encode rows no faster than the client reads them. The request stays admitted meanwhile,
@@ -346,8 +361,9 @@ class BoltHandler:
                     await self._send_rows()
 
     async def _stream_values(self, rows: Iterator[object]) -> None:
+        bytes_max = self._database.config.limits.cypher_response_bytes_max
         while True:
-            for _ in self._encode(self._records(rows)):
+            for _ in pack(self._records(rows), self.out, self._convert, bytes_max):
                 await self._pace.yield_now()
             if len(self.out) < OUT_BYTES:
                 return
@@ -361,11 +377,15 @@ class BoltHandler:
         if self.session.ignores:
             raise Interrupted("The remaining rows were discarded, as the client asked")
 
-    def _records(self, rows: Iterator[object]) -> Iterator[Structure]:
-        """Yield the next rows as RECORD messages, until the buffer is full."""
+    def _records(self, rows: Iterator[object]) -> Iterator[object]:
+        """Yield rows until the buffer is full, and frame the encoding of each as a RECORD."""
+        out = self.out
         for row in rows:
-            yield messages.record(row)
-            if len(self.out) >= OUT_BYTES:
+            start = len(out)
+            out += RECORD_HEAD
+            yield row
+            out[start:] = chunked(out[start:])
+            if len(out) >= OUT_BYTES:
                 return
 
     async def _route(self, route: messages.Route) -> dict[str, Any]:
@@ -413,23 +433,7 @@ class BoltHandler:
     def _fail(self, error: KotobaError, *, is_ignored: bool) -> None:
         is_final = isinstance(error, Violation | Unauthorized)
         if is_ignored and not is_final:
-            self._respond(messages.IGNORED)
+            self.out += IGNORED
         else:
-            said = failure_of(error, self.session.version, commits=self._commits)
-            self._respond(messages.failure(said))
+            self.out += failure(failure_of(error, self.session.version, commits=self._commits))
         self.session.fail(fatal=is_final)
-
-    def _respond(self, message: Structure) -> None:
-        for _ in self._encode((message,)):
-            pass  # too short to need yielding
-
-    def _encode(self, said: Iterable[Structure]) -> Iterator[None]:
-        bytes_max = self._database.config.limits.cypher_response_bytes_max
-        return write_nested(self._framed(said), self.out, self._write, bytes_max)
-
-    def _framed(self, said: Iterable[Structure]) -> Iterator[Structure]:
-        """Yield each message, then replace its encoding in ``out`` with the chunked form."""
-        for message in said:
-            start = len(self.out)
-            yield message
-            self.out[start:] = chunked(self.out[start:])

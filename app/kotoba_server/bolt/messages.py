@@ -1,19 +1,22 @@
-"""Bolt messages: typed requests, and constructors for responses.
+"""Bolt messages: typed requests, and encoded responses.
 
 Unused fields are ignored, as the protocol requires.
 """
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+import sys
+from functools import partial
+from typing import Annotated, Any, ClassVar, Final, Literal, NoReturn
 
 import msgspec
 
-from kotoba_server.bolt.framing import Violation
-from kotoba_server.bolt.packstream import Structure
+from kotoba_server.bolt.framing import Violation, chunked
+from kotoba_server.bolt.packstream import Structure, pack, structure_head
 
 __all__ = [
     "IGNORED",
+    "RECORD_HEAD",
     "RESET",
     "Begin",
     "Commit",
@@ -35,7 +38,6 @@ __all__ = [
     "Telemetry",
     "Token",
     "failure",
-    "record",
     "request_of",
     "success",
 ]
@@ -92,9 +94,10 @@ class RowRange(msgspec.Struct, frozen=True):
 class Request(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_fields=True):
     """Base class of client messages."""
 
-    @property
-    def name(self) -> str:
-        return type(self).__name__.upper()
+    name: ClassVar[str]
+
+    def __init_subclass__(cls) -> None:
+        cls.name = cls.__name__.upper()
 
 
 class Hello(Request, frozen=True):
@@ -181,19 +184,28 @@ def request_of(message: Structure) -> Request:
     try:
         return msgspec.convert(message.fields, kind)
     except msgspec.ValidationError as error:
-        raise Violation(f"Invalid {kind.__name__.upper()} message: {error}") from None
+        raise Violation(f"Invalid {kind.name} message: {error}") from None
 
 
-IGNORED: Final = Structure(0x7E, ())
+# Responses, chunked for sending.
+
+_SUCCESS, _RECORD, _IGNORED, _FAILURE = 0x70, 0x71, 0x7E, 0x7F
+
+RECORD_HEAD: Final = structure_head(Structure(_RECORD, [[]]))
+"""The start of a RECORD message. The list of a row's values follows."""
+IGNORED: Final = chunked(structure_head(Structure(_IGNORED, [])))
 
 
-def success(metadata: dict[str, Any]) -> Structure:
-    return Structure(0x70, (metadata,))
+def _response(head: bytes, metadata: dict[str, Any]) -> bytes:
+    out = bytearray(head)
+    for _ in pack((metadata,), out, _no_structure, sys.maxsize):
+        pass  # too short to need yielding
+    return chunked(out)
 
 
-def record(row: object) -> Structure:
-    return Structure(0x71, (row,))
+def _no_structure(value: object) -> NoReturn:
+    raise TypeError(f"metadata cannot hold a {type(value).__name__}")
 
 
-def failure(metadata: dict[str, Any]) -> Structure:
-    return Structure(0x7F, (metadata,))
+success: Final = partial(_response, structure_head(Structure(_SUCCESS, [{}])))
+failure: Final = partial(_response, structure_head(Structure(_FAILURE, [{}])))

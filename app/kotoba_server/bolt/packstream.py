@@ -1,14 +1,14 @@
 """PackStream codec: Bolt's binary serialization format.
 
 Encoding and decoding yield regularly and use an explicit stack, so a long value cannot stall the
-event loop and a deep one cannot overflow the call stack.
+event loop and a deep one cannot overflow the call stack. Each is one loop, because a function call
+takes longer than a typical value.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from functools import partial
 from itertools import chain, repeat
 from math import inf
 from operator import add
@@ -24,16 +24,16 @@ from cluster_core.graph.model.float_lists import (
 )
 from kotoba_server.bolt.framing import Violation
 from kotoba_server.gateway.parsing.parameter_memory import AddMemory, TextSize
-from kotoba_server.gateway.rendering.nested_json import BYTES_PER_TURN, Write
+from kotoba_server.gateway.rendering.nested_json import BYTES_PER_TURN, check_size
 
 __all__ = [
     "DEPTH_MAX",
     "Structure",
     "list_head",
+    "pack",
     "pack_scalars",
     "structure_head",
     "unpack",
-    "writer",
 ]
 
 VALUES_PER_TURN: Final = 2_000
@@ -57,9 +57,10 @@ _INTEGER, _BYTES, _STRING, _LIST, _MAP = 0xC8, 0xCC, 0xD0, 0xD4, 0xD8
 """Each of these markers is followed by one byte, the next marker by two, the next by four."""
 
 _CONSTANTS: Final = {_NULL: None, _FALSE: False, _TRUE: True}
-_DOUBLE: Final = struct.Struct(">d")
+_BYTE: Final = [value.to_bytes() for value in range(256)]
+"""A negative index gives the two's complement."""
 _NUMBERS: Final = {
-    _FLOAT: _DOUBLE,
+    _FLOAT: struct.Struct(">d"),
     **{_INTEGER + place: struct.Struct(f">{form}") for place, form in enumerate("bhiq")},
 }
 _PACKED_CONSTANTS: Final = {value: marker.to_bytes() for marker, value in _CONSTANTS.items()}
@@ -71,7 +72,9 @@ _SIZES: Final = {
     for kind in (_BYTES, _STRING, _LIST, _MAP)
     for place, form in enumerate("BHI")
 }
-_TINY: Final = {_TINY_STRING: _STRING, _TINY_LIST: _LIST, _TINY_MAP: _MAP, _STRUCTURE: _STRUCTURE}
+_TINY: Final = {_TINY_LIST: _LIST, _TINY_MAP: _MAP, _STRUCTURE: _STRUCTURE}
+_FLOAT_RUN: Final = _FLOAT.to_bytes() * PACKED_ITEMS_MIN
+"""The markers of the shortest run of floats that is decoded at once."""
 
 
 class Structure(NamedTuple):
@@ -81,51 +84,61 @@ class Structure(NamedTuple):
     fields: Sequence[Any]
 
 
-def writer(convert: Callable[[Any], object]) -> Write:
-    """Return an encoder for :func:`~kotoba_server.gateway.rendering.nested_json.write_nested`.
+def pack(
+    values: Iterable[Any], out: bytearray, convert: Callable[[Any], object], bytes_max: int
+) -> Iterator[None]:
+    """Append ``values`` to ``out``, yielding after each time slice. Raises TooLarge.
 
     ``convert`` maps values without a PackStream type to values with one.
     """
-    return partial(_write, convert)
+    stack = [iter(values)]
+    left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
+    while stack:
+        for value in stack[-1]:
+            left -= 1
+            if not left or len(out) > pause_at:
+                check_size(len(out), bytes_max)
+                yield
+                left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
+            kind = type(value)
+            if kind is str:
+                size = len(text := value.encode("utf-8", "replace"))
+                out += _BYTE[_TINY_STRING + size] if size < 16 else _sized(_STRING, size)
+                out += text
+            elif kind is int:
+                out += _BYTE[value] if -16 <= value < 128 else _integer(value)
+            elif (inner := _write(value, out, convert)) is not None:
+                stack.append(iter(inner))
+                break
+        else:
+            stack.pop()
 
 
-def _write(convert: Callable[[Any], object], value: Any, out: bytearray) -> Iterator[Any] | None:
-    inner: Iterable[Any] | None = None
-    kind = type(value)
-    if kind is str:
-        text = value.encode(errors="replace")
-        out += _head(_TINY_STRING, _STRING, len(text))
-        out += text
-    elif kind is int:
-        out += _integer(value)
-    elif kind is list or kind is tuple:
-        out += list_head(len(value))
-        inner = _write_items(value, out)
-    elif kind is dict:
-        out += _head(_TINY_MAP, _MAP, len(value))
-        inner = chain.from_iterable(value.items())
+def _write(value: Any, out: bytearray, convert: Callable[[Any], object]) -> Iterable[Any] | None:
+    """Write a less common scalar, or start a container and return its unwritten items."""
+    kind, inner = type(value), None
+    if kind is dict:
+        out += _BYTE[_TINY_MAP + size] if (size := len(value)) < 16 else _sized(_MAP, size)
+        return chain.from_iterable(value.items())
+    if kind is list or kind is tuple:
+        out += _BYTE[_TINY_LIST + size] if (size := len(value)) < 16 else _sized(_LIST, size)
+        if size >= PACKED_ITEMS_MIN and is_float_list(value):
+            out += pack_floats(value, _FLOAT)
+        else:
+            inner = value
     elif kind is Structure:
         out += structure_head(value)
         inner = value.fields
     elif kind is float:
-        out.append(_FLOAT)
-        out += _DOUBLE.pack(value)
+        out += _MARKED_NUMBERS[_FLOAT].pack(_FLOAT, value)
     elif value is None or kind is bool:
-        out.append(_NULL if value is None else _FALSE + value)
+        out += _PACKED_CONSTANTS[value]
     elif kind is bytes:
         out += _sized(_BYTES, len(value))
         out += value
     else:
         inner = (convert(value),)
-    return None if inner is None else iter(inner)
-
-
-def _write_items(items: Sequence[Any], out: bytearray) -> Sequence[Any] | None:
-    """Write a list of floats at once. Return any other list, to be written item by item."""
-    if not is_float_list(items):
-        return items
-    out += pack_floats(items, _FLOAT)
-    return None
+    return inner
 
 
 def list_head(size: int) -> bytes:
@@ -175,8 +188,6 @@ def _sized(marker: int, size: int) -> bytes:
 
 
 def _integer(value: int) -> bytes:
-    if -16 <= value < 128:
-        return value.to_bytes(signed=True)
     place = _width(value)
     return (_INTEGER + place).to_bytes() + value.to_bytes(1 << place, signed=True)
 
@@ -185,17 +196,6 @@ def _width(value: int) -> int:
     """Return 0, 1, 2 or 3 for an integer that needs 1, 2, 4 or 8 bytes."""
     bits = (~value if value < 0 else value).bit_length()
     return 0 if bits < 8 else 1 if bits < 16 else 2 if bits < 32 else 3
-
-
-class _Header(NamedTuple):
-    """The start of a list, map or structure, or of a long string or byte string.
-
-    The ``size`` of a map counts keys and values.
-    """
-
-    kind: int
-    tag: int
-    size: int
 
 
 def unpack(
@@ -213,159 +213,117 @@ def unpack(
     try:
         if data[0] & 0xF0 != _STRUCTURE:
             raise Violation("A message must be a structure")
-        return (yield from _unpack(_Reader(data), revive, claim, values_max))
+        return (yield from _unpack(data, revive, claim, values_max))
     except (IndexError, struct.error):
         raise Violation("A message ends in the middle of a value") from None
     except UnicodeDecodeError:
         raise Violation("A string is not UTF-8") from None
 
 
-def _unpack(
-    reader: _Reader,
-    revive: Callable[[Structure], object],
-    claim: AddMemory,
-    values_max: float,
+def _unpack(  # noqa: PLR0912, PLR0915 (one loop, as the module explains)
+    data: bytes, revive: Callable[[Structure], object], claim: AddMemory, values_max: float
 ) -> Generator[None, None, Structure]:
-    header, reader.at = _read(reader.data, 0)
+    # The open container, which lacks ``left`` items. Those of a map are its keys and values.
+    kind, tag, left = _STRUCTURE, data[1], data[0] - _STRUCTURE
     items: list[Any] = []
-    outer: list[tuple[_Header, list[Any]]] = []
-    announced = header.size
-    while outer or len(items) < header.size:
-        if reader.work >= VALUES_PER_TURN:
-            claim(reader.end_slice())
+    outer: list[tuple[int, int, int, list[Any]]] = []
+    strings: dict[bytes, str] = {}  # by their encoding, so that rows share their keys
+    at, announced, work, memory = 2, left, 0, 0
+    value: Any
+    while left or outer:
+        if work >= VALUES_PER_TURN:
+            claim(memory)
+            strings, work, memory = {}, 0, 0
             yield
-        inner = reader.scalars(items, header.size)
-        if inner and inner.kind in (_STRING, _BYTES):
-            items.append((yield from reader.long_value(inner, claim)))
-        elif inner:
-            outer.append((header, items))
-            header, items = inner, []
-            announced += header.size // 2 if header.kind == _MAP else header.size
-            _check_bounds(announced, values_max, len(outer))
-        elif outer and len(items) == header.size:
-            value: object = items
-            if header.kind == _MAP:
-                value = yield from _map_of(items)
-            elif header.kind == _STRUCTURE:
-                value = revive(Structure(header.tag, items))
-            header, items = outer.pop()
-            items.append(value)
-    if reader.at > len(reader.data):
-        raise IndexError
-    if reader.at < len(reader.data):
-        raise Violation("The message has trailing bytes")
-    claim(reader.end_slice())
-    return Structure(header.tag, items)
-
-
-def _check_bounds(values: int, values_max: float, depth: int) -> None:
-    if values > values_max:
-        raise TooLarge(f"The message has more than {values_max} values", limit=values_max)
-    if depth >= DEPTH_MAX:
-        raise TooLarge(f"The message is nested more than {DEPTH_MAX} deep", limit=DEPTH_MAX)
-
-
-class _Reader:
-    """The position in a message, and the work and memory of the current time slice."""
-
-    __slots__ = ("_memory", "_strings", "at", "data", "work")
-
-    def __init__(self, data: bytes) -> None:
-        self.data = data
-        self.at = self.work = self._memory = 0
-        self._strings: dict[bytes, str] = {}
-        """Short strings by their encoding, so that rows share their keys."""
-
-    def end_slice(self) -> int:
-        """Start a new time slice, and return the memory of the last."""
-        memory, self._memory, self.work = self._memory, 0, 0
-        self._strings.clear()
-        return memory
-
-    def scalars(self, items: list[Any], size: int) -> _Header | None:
-        """Append values until ``items`` has ``size``, the time slice ends or a header follows.
-
-        A container's memory is counted by its header, so an excessive one is refused early.
-        """
-        data, at, strings, before = self.data, self.at, self._strings, len(items)
-        left = size - before
-        if left >= PACKED_ITEMS_MIN and data[at] == _FLOAT:
-            items += (floats := unpack_floats(data, at, min(left, _FLOATS_AT_ONCE)))
-            self.at += FLOAT_BYTES * len(floats)
-            self.work += 1 + len(floats) // _FLOATS_PER_VALUE
-            return None
-        header = None
-        for _ in range(min(left, VALUES_PER_TURN - self.work)):
-            marker = data[at]
-            if marker < _TINY_STRING:
-                value: Any = marker
-                at += 1
-            elif marker < _TINY_LIST:
-                encoded = data[at + 1 : (at := at + 1 + marker - _TINY_STRING)]
-                if (value := strings.get(encoded)) is None:
-                    value = strings[encoded] = encoded.decode()
-                    self._memory += _STRING_BYTES
-            elif number := _NUMBERS.get(marker):
-                (value,) = number.unpack_from(data, at + 1)
-                at += 1 + number.size
+        work += 1
+        if not left:
+            value = items
+            if kind == _MAP:
+                value = (yield from _map_of(items)) if items else {}
+            elif kind == _STRUCTURE:
+                value = revive(Structure(tag, items))
+            kind, tag, left, items = outer.pop()
+        elif (marker := data[at]) < _TINY_STRING:
+            value, at = marker, at + 1
+        elif marker < _TINY_LIST:
+            encoded = data[at + 1 : (at := at + 1 + marker - _TINY_STRING)]
+            if (value := strings.get(encoded)) is None:
+                value = strings[encoded] = encoded.decode()
+                memory += _STRING_BYTES
+        elif number := _NUMBERS.get(marker):
+            if marker == _FLOAT and left >= PACKED_ITEMS_MIN and _starts_floats(data, at):
+                items += (floats := unpack_floats(data, at, min(left, _FLOATS_AT_ONCE)))
+                left, at = left - len(floats), at + FLOAT_BYTES * len(floats)
+                work += len(floats) // _FLOATS_PER_VALUE
+                continue
+            (value,), at = number.unpack_from(data, at + 1), at + 1 + number.size
+        elif marker >= 0xF0:
+            value, at = marker - 0x100, at + 1
+        elif marker in _CONSTANTS:
+            value, at = _CONSTANTS[marker], at + 1
+        else:
+            if marker < _NULL:
+                inner, size, at = _TINY[marker & 0xF0], marker & 0x0F, at + 1
             else:
-                value, at = _read(data, at)
-                if type(value) is _Header:
-                    header = value
-                    if header.kind not in (_STRING, _BYTES):
-                        self._memory += _CONTAINER_BYTES + _ITEM_BYTES * header.size
-                    break
-                self._memory += value.__sizeof__()
-                if at - self.at > BYTES_PER_TURN:
-                    items.append(value)
-                    break
-            items.append(value)
-        self.work += 1 + len(items) - before + (at - self.at) // _BYTES_PER_VALUE
-        self.at = at
-        return header
-
-    def long_value(self, header: _Header, claim: AddMemory) -> Generator[None, None, str | bytes]:
-        """Read the string or byte string that ``header`` starts, once its memory is claimed."""
-        begin, self.at = self.at, self.at + header.size
-        if self.at > len(self.data):
-            raise IndexError
-        self.work += header.size // _BYTES_PER_VALUE
-        if header.kind == _BYTES:
-            claim(header.size)
-            return self.data[begin : self.at]
-        text = TextSize()
-        for start in range(begin, self.at, _LONG_BYTES):
-            text.add_utf8(self.data[start : min(start + _LONG_BYTES, self.at)])
-            yield
-        claim(text.size_bytes, text.scratch_bytes)
-        return str(memoryview(self.data)[begin : self.at], "utf-8")
-
-
-def _read(data: bytes, at: int) -> tuple[Any, int]:
-    """Return the container header or less common value at ``at``, and the next offset."""
-    marker = data[at]
-    at += 1
-    if marker >= 0xF0:
-        return marker - 0x100, at
-    if marker < _NULL:
-        kind, size = _TINY[marker & 0xF0], marker & 0x0F
-    elif marker in _CONSTANTS:
-        return _CONSTANTS[marker], at
-    elif marker in _SIZES:
-        kind, number = _SIZES[marker]
-        size, at = number.unpack_from(data, at)[0], at + number.size
-    else:
-        raise Violation(f"Unknown PackStream marker {marker:02X}")
-    if kind == _STRUCTURE:
-        return _Header(kind, data[at], size), at + 1
-    if kind in (_LIST, _MAP):
-        return _Header(kind, 0, 2 * size if kind == _MAP else size), at
-    if size > _LONG_BYTES:
-        return _Header(kind, 0, size), at
-    content = data[at : at + size]
-    if len(content) < size:
+                inner, size, at = _read_size(data, at)
+            if inner not in (_STRING, _BYTES):
+                outer.append((kind, tag, left, items))
+                kind, left, items = inner, 2 * size if inner == _MAP else size, []
+                if inner == _STRUCTURE:
+                    tag, at = data[at], at + 1
+                memory += _CONTAINER_BYTES + _ITEM_BYTES * left  # before the items are decoded
+                if (announced := announced + size) > values_max or len(outer) >= DEPTH_MAX:
+                    raise _beyond_bounds(announced, values_max)
+                continue
+            begin, at, work = at, at + size, work + size // _BYTES_PER_VALUE
+            if at > len(data):
+                raise IndexError
+            if size > _LONG_BYTES:
+                value = yield from _long_value(inner, memoryview(data)[begin:at], claim)
+            else:
+                value = data[begin:at].decode() if inner == _STRING else data[begin:at]
+                memory += value.__sizeof__()
+        items.append(value)
+        left -= 1
+    if at > len(data):
         raise IndexError
-    return content.decode() if kind == _STRING else content, at + size
+    if at < len(data):
+        raise Violation("The message has trailing bytes")
+    claim(memory)
+    return Structure(tag, items)
+
+
+def _starts_floats(data: bytes, at: int) -> bool:
+    return data[at : at + FLOAT_BYTES * PACKED_ITEMS_MIN : FLOAT_BYTES] == _FLOAT_RUN
+
+
+def _read_size(data: bytes, at: int) -> tuple[int, int, int]:
+    """Return the kind and the size of the value at ``at``, and the offset of its content."""
+    if data[at] not in _SIZES:
+        raise Violation(f"Unknown PackStream marker {data[at]:02X}")
+    kind, number = _SIZES[data[at]]
+    return kind, number.unpack_from(data, at + 1)[0], at + 1 + number.size
+
+
+def _beyond_bounds(values: int, values_max: float) -> TooLarge:
+    if values > values_max:
+        return TooLarge(f"The message has more than {values_max} values", limit=values_max)
+    return TooLarge(f"The message is nested more than {DEPTH_MAX} deep", limit=DEPTH_MAX)
+
+
+def _long_value(
+    kind: int, content: memoryview, claim: AddMemory
+) -> Generator[None, None, str | bytes]:
+    """Decode a long string or byte string, once its memory is claimed."""
+    if kind == _BYTES:
+        claim(len(content))
+        return bytes(content)
+    text = TextSize()
+    for start in range(0, len(content), _LONG_BYTES):
+        text.add_utf8(bytes(content[start : start + _LONG_BYTES]))
+        yield
+    claim(text.size_bytes, text.scratch_bytes)
+    return str(content, "utf-8")
 
 
 def _map_of(items: list[Any]) -> Generator[None, None, dict[str, Any]]:

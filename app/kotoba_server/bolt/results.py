@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final
 
-from kotoba_server.bolt import messages
 from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
-from kotoba_server.bolt.packstream import list_head, pack_scalars, structure_head
+from kotoba_server.bolt.messages import RECORD_HEAD
+from kotoba_server.bolt.packstream import list_head, pack_scalars
 from kotoba_server.gateway.rendering.row_chunks import Column
 
 if TYPE_CHECKING:
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 __all__ = ["OpenResult", "scalar_records"]
 
-_RECORD: Final = structure_head(messages.record([]))
 _CHUNK_SIZE: Final = struct.Struct(">H")
 
 
@@ -66,7 +65,7 @@ class OpenResult:
 
 def scalar_records(columns: list[Column], count: int) -> bytes:
     """Encode ``count`` rows of scalars as chunked RECORD messages."""
-    heads = repeat(_RECORD + list_head(len(columns)), count)
+    heads = repeat(RECORD_HEAD + list_head(len(columns)), count)
     packed = [pack_scalars(column.values, column.types) for column in columns]
     records = list(map(b"".join, zip(heads, *packed, strict=True)))
     sizes = list(map(len, records))

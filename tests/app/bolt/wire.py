@@ -10,10 +10,9 @@ from typing import Any, Final
 
 from kotoba_server.bolt.connection import BoltConnection
 from kotoba_server.bolt.framing import MAGIC, Chunks, chunked
-from kotoba_server.bolt.packstream import Structure, unpack, writer
+from kotoba_server.bolt.packstream import Structure, pack, unpack
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from kotoba_server.gateway.main import Gateway
-from kotoba_server.gateway.rendering.nested_json import write_nested
 from kotoba_server.http.server import EmbeddedServer
 
 HELLO, GOODBYE, RESET, RUN, BEGIN, COMMIT, ROLLBACK = 0x01, 0x02, 0x0F, 0x10, 0x11, 0x12, 0x13
@@ -27,7 +26,7 @@ ALL: Final = (PULL, {"n": -1})
 
 def packed(value: Any) -> bytes:
     out = bytearray()
-    list(write_nested(iter([value]), out, writer(repr), 1 << 30))
+    list(pack([value], out, repr, 1 << 30))
     return bytes(out)
 
 

@@ -1,4 +1,4 @@
-"""Incremental serializer for nested values of any depth and length, used for JSON and Bolt."""
+"""Incremental serializer for nested values of any depth and length."""
 
 from __future__ import annotations
 
