@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import Overloaded
@@ -19,14 +18,17 @@ class Admission:
         self._running = 0
         self._open = 0
 
-    @contextmanager
-    def statement(self) -> Iterator[None]:
-        self._require_below(self._running, "inflight_reads_max", "statements are in flight")
+    def statement(self) -> AbstractContextManager[None]:
+        """Hold the slot of a statement for the duration of a block."""
+        return self
+
+    def __enter__(self) -> None:
+        if self._running >= self._limits.inflight_reads_max:
+            raise self._overloaded("inflight_reads_max", "statements are in flight")
         self._running += 1
-        try:
-            yield
-        finally:
-            self._running -= 1
+
+    def __exit__(self, *_: object) -> None:
+        self._running -= 1
 
     def suspend(self) -> None:
         """Keep the slot of a running statement beyond its block, until :meth:`end_suspended`."""
@@ -36,12 +38,13 @@ class Admission:
         self._running -= 1
 
     def open(self) -> None:
-        self._require_below(self._open, "open_transactions_max", "transactions are open")
+        if self._open >= self._limits.open_transactions_max:
+            raise self._overloaded("open_transactions_max", "transactions are open")
         self._open += 1
 
     def close(self) -> None:
         self._open -= 1
 
-    def _require_below(self, count: int, name: str, what: str) -> None:
-        if count >= (bound := getattr(self._limits, name)):
-            raise Overloaded(f"{bound} {what} on this server ({name})", limit=bound, name=name)
+    def _overloaded(self, name: str, what: str) -> Overloaded:
+        bound = getattr(self._limits, name)
+        return Overloaded(f"{bound} {what} on this server ({name})", limit=bound, name=name)

@@ -10,14 +10,12 @@ never cancelled either: ``CREATE CONSTRAINT`` polls for its termination, and und
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import re
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Mapping
 from hashlib import sha256
 from itertools import count, islice
-from math import isfinite
+from math import inf, isfinite
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from cluster_core.common.activity import (
@@ -26,6 +24,7 @@ from cluster_core.common.activity import (
     RunningTransaction,
     TerminationOutcome,
 )
+from cluster_core.common.cancellation import Timeout, Timers
 from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.ports import Clock
 from cluster_core.common.types import NodeId
@@ -81,6 +80,8 @@ class ActivityRegistry:
         self.clock: Final = clock
         self.slow_ms: Final = slow_ms
         self.running: Final[dict[int, Activity]] = {}
+        self.timers: Final = Timers()
+        """The timeouts of the transactions and their statements."""
         start = sha256(f"{node_id} {incarnation}".encode()).digest()[:7]
         self.numbers: Final = count(int.from_bytes(start))
         """It starts at a 56-bit hash, so ids differ between servers and restarts."""
@@ -120,7 +121,7 @@ class Activity:
         self._statement_number = 0
         self._attempt: Callable[[], tuple[int, int]] | None = None
         self._is_stalled: Callable[[], bool] | None = None
-        self._scope: asyncio.Timeout | None = None
+        self._scope: Timeout | None = None
 
     @property
     def id(self) -> str:
@@ -158,7 +159,8 @@ class Activity:
 
     def end(self) -> None:
         self._registry.running.pop(self.number, None)
-        self._attempt = self._is_stalled = self.on_terminate = None  # all refer back to this object
+        # All of these refer back to this object.
+        self._attempt = self._is_stalled = self.on_terminate = self._scope = None
 
     # Termination.
 
@@ -167,8 +169,8 @@ class Activity:
         if is_schema and not self.builds_constraint:
             return "schema_command"  # a single change of the catalog, like a commit
         if self.reason is None:
-            if not is_schema:
-                self.reschedule(0)
+            if self._scope is not None and not is_schema:
+                self._scope.cancel()
             self.reason = reason
             if self.on_terminate is not None:
                 self.on_terminate()
@@ -186,25 +188,23 @@ class Activity:
         self.require_alive()
         self.is_committing = True
 
-    @asynccontextmanager
-    async def in_time(self, deadline: float) -> AsyncIterator[None]:
+    def in_time(self, deadline: float) -> Timeout:
         """Cancel the block at ``deadline`` with OutcomeUnknown, or earlier with Terminated."""
         self.require_alive()
-        try:
-            async with asyncio.timeout_at(deadline) as self._scope:
-                yield
-        except TimeoutError:
-            self.require_alive()
-            if self._is_stalled is not None and self._is_stalled():
-                raise NoLeader("not every partition has a leader; nothing was executed") from None
-            raise timed_out() from None
-        finally:
-            self._scope = None
+        self._scope = Timeout(self._registry.timers, deadline, self._cancellation)
+        return self._scope
+
+    def _cancellation(self) -> KotobaError:
+        if self.reason is not None:
+            return self.error()
+        if self._is_stalled is not None and self._is_stalled():
+            return NoLeader("not every partition has a leader; nothing was executed")
+        return timed_out()
 
     def reschedule(self, deadline: float | None) -> None:
         """Move the deadline of the running :meth:`in_time` block. None suspends it."""
-        if self._scope is not None and self.reason is None and not self._scope.expired():
-            self._scope.reschedule(deadline)
+        if self._scope is not None:
+            self._scope.reschedule(inf if deadline is None else deadline)
 
     # Reporting.
 
