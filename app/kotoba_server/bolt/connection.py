@@ -23,12 +23,12 @@ from cluster_core.errors import KotobaError
 from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
 from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler
 from kotoba_server.bolt.messages import RESET
-from kotoba_server.bolt.session import State
+from kotoba_server.bolt.session import Session, State
 from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
-from kotoba_server.http.protocol import CoalescingTransport
+from kotoba_server.http.protocol import MeteredTransport
 
 __all__ = ["BoltConnection"]
 
@@ -63,13 +63,19 @@ class BoltConnection(asyncio.Protocol):
         self._handler: BoltHandler | None = None
         self._chunks = Chunks()
         self._waiting: deque[bytes] = deque()
+        self._waiting_bytes = 0
+        self._is_reading = True
+        self._is_backlogged = False
+        """True if input is unparsed or held back, so that each message taken may admit more."""
         self._claim = Claim(gateway.parameter_memory)
         """The memory of the input that the handler has not taken yet."""
         self._refused: KotobaError | None = None
         """An error in the input, reported after the messages queued before it."""
-        self._working: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[None] | None = None
+        """Answers all messages. A stopping server waits for it while it is in ``server.tasks``."""
+        self._input: asyncio.Future[None] | None = None
+        """What the task awaits while no message is queued."""
         self._is_answering = False
-        self._input_event = asyncio.Event()
         self._writable = asyncio.Event()
         self._writable.set()
         self._since = self._loop.time()
@@ -101,13 +107,13 @@ class BoltConnection(asyncio.Protocol):
     def shutdown(self) -> None:
         """Close after the current work. A transaction may finish, or its commit is in doubt."""
         self._is_stopping = True
-        if self._working is None:
+        if self._task not in self._server.tasks:
             self.transport.close()
 
     # asyncio.Protocol
 
     def connection_made(self, transport: Any) -> None:
-        self.transport = CoalescingTransport(transport)
+        self.transport = MeteredTransport(transport)
         if not self._connections.has_slot():
             transport.abort()
             return
@@ -126,7 +132,7 @@ class BoltConnection(asyncio.Protocol):
             self._keep_alive.cancel()
         if self._handler is not None:
             self._handler.interrupt()
-        self._input_event.set()
+        self._wake()
         self._writable.set()
 
     def pause_writing(self) -> None:
@@ -153,7 +159,7 @@ class BoltConnection(asyncio.Protocol):
 
     def _unparsed(self) -> int:
         """Return the size of the input that is not yet part of a queued message."""
-        return len(self._chunks) + (0 if self._websocket is None else self._websocket.buffered)
+        return self._chunks.size + (0 if self._websocket is None else self._websocket.buffered)
 
     def _receive(self, data: bytes) -> None:
         if self._handler is None:
@@ -163,13 +169,19 @@ class BoltConnection(asyncio.Protocol):
         self._chunks.feed(data)
         self._queue_messages(self._handler, len(data))
         if len(data) > GREETING_BYTES_MAX:  # uvloop would read 32 times in a row
-            self.transport.pause_reading()
-            self._loop.call_soon(self._resume_reading)
-        if self._working is None and (self._waiting or self._refused):
-            self._working = spawn(self._work(self._handler), self._server.tasks)
+            self._set_reading(False)
+            self._loop.call_soon(lambda: self._set_reading(self._wants_input()))
+        if self._waiting or self._refused:
+            self._task = self._task or spawn(self._serve(self._handler), self._server.tasks)
+            self._wake()
         if self._keep_alive is None:
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
-        self._input_event.set()
+
+    def _wake(self) -> None:
+        waiter, self._input = self._input, None
+        if self._task is not None and waiter is not None and not waiter.done():
+            self._server.tasks.add(self._task)
+            waiter.set_result(None)
 
     def _read_handshake(self, data: bytes) -> bytes:
         """Process the handshake, and return the bytes that follow it."""
@@ -193,64 +205,70 @@ class BoltConnection(asyncio.Protocol):
         limits = self._gateway.database.config.limits
         bytes_max = limits.cypher_body_bytes_max if is_authenticated else GREETING_BYTES_MAX
         setting = "cypher_body_bytes_max" if is_authenticated else None
+        chunks = self._chunks
         try:
-            handler.receives(size, may_refuse=len(self._chunks) > AHEAD_BYTES_MAX)
-            while self._has_room() and (message := self._chunks.next(bytes_max, setting)):
+            handler.receives(size, may_refuse=chunks.size > AHEAD_BYTES_MAX)
+            while chunks.size and self._has_room() and (message := chunks.next(bytes_max, setting)):
                 self._waiting.append(message)
+                self._waiting_bytes += len(message)
                 if message == RESET:
                     handler.interrupt()
+            unparsed = self._unparsed()
             if not self.transport.is_closing():
-                self._claim.resize(self._unparsed() + sum(map(len, self._waiting)))
+                self._claim.resize(unparsed + self._waiting_bytes)
         except KotobaError as error:
             self._refused = error.with_traceback(None)  # its frames hold the input
-            self._chunks = Chunks()
+            self._chunks, unparsed = Chunks(), 0
             self._claim.close()
-        self._resume_reading()
+        wants_input = self._wants_input()
+        self._is_backlogged = unparsed > 0 or not wants_input
+        if wants_input != self._is_reading:
+            self._set_reading(wants_input)
 
     def _has_room(self) -> bool:
-        if self._refused is not None:
+        if self._refused is not None or self._handler is None:
             return False
-        if not self._is_authenticated():
+        if not self._handler.session.is_authenticated:
             return not self._waiting and not self._is_answering
-        return len(self._waiting) < AHEAD_MAX and sum(map(len, self._waiting)) < AHEAD_BYTES_MAX
+        return len(self._waiting) < AHEAD_MAX and self._waiting_bytes < AHEAD_BYTES_MAX
 
-    def _resume_reading(self) -> None:
+    def _wants_input(self) -> bool:
+        return self._refused is not None or self._has_room()  # after an error, it is discarded
+
+    def _set_reading(self, is_reading: bool) -> None:
+        self._is_reading = is_reading
         if self.transport.is_closing():
             return
-        if self._has_room() or self._refused is not None:  # after an error, input is discarded
+        if is_reading:
             self.transport.resume_reading()
         else:
             self.transport.pause_reading()
 
     # Output.
 
-    async def _work(self, handler: BoltHandler) -> None:
-        """Handle messages while any are queued, or a transaction or result is open."""
+    async def _serve(self, handler: BoltHandler) -> None:
+        """Answer the queued messages and wait for more, until the session or the server ends."""
+        session = handler.session
         try:
-            while await self._next(handler):
-                await self._answer(handler)
+            while session.state is not State.DEFUNCT and not self.transport.is_closing():
+                if self._waiting:
+                    await self._answer(handler)
+                elif self._refused is not None:
+                    handler.refuse(self._refused)
+                elif self._is_stopping and not session.holds:
+                    break
+                else:
+                    self._send(handler)
+                    if not session.holds:
+                        self._rest(session)
+                    self._input = self._loop.create_future()
+                    await self._input
         except BaseException:
             self.transport.abort()
             raise
         finally:
-            self._working = None
-            self._rest(handler)
-
-    async def _next(self, handler: BoltHandler) -> bool:
-        """Wait for the next message. Return False if there is nothing left to do."""
-        session = handler.session
-        while session.state is not State.DEFUNCT and not self.transport.is_closing():
-            if self._waiting:
-                return True
-            if self._refused is not None:
-                handler.refuse(self._refused)
-                break
-            self._send(handler)
-            if not session.holds:
-                break
-            self._input_event.clear()
-            await self._input_event.wait()
-        return False
+            handler.end()
+            self._disconnect(bytes(handler.out))
 
     async def _answer(self, handler: BoltHandler) -> None:
         if handler.session.is_authenticated:
@@ -258,16 +276,19 @@ class BoltConnection(asyncio.Protocol):
         self._is_answering = True
         if len(handler.out) >= OUT_BYTES:
             self._send(handler)
-        await self._writable.wait()
+        if not self._writable.is_set():
+            await self._writable.wait()
         message = self._waiting.popleft()
-        self._queue_messages(handler)  # a RESET or a disconnect behind a large message must be seen
+        self._waiting_bytes -= len(message)
+        if self._is_backlogged:  # a RESET or a disconnect behind a large message must be seen
+            self._queue_messages(handler)
         await handler.answer(message)
         self._is_answering = False
         if handler.session.is_authenticated:
             self._since = self._loop.time()
-        if self._chunks or not self.transport.is_reading():
+        if self._is_backlogged:
             await asyncio.sleep(0)  # a client that keeps sending must not hold the loop
-        self._queue_messages(handler)
+            self._queue_messages(handler)
 
     def _send(self, handler: BoltHandler) -> None:
         if handler.out:
@@ -278,25 +299,23 @@ class BoltConnection(asyncio.Protocol):
         """Send the buffered messages, and wait until the transport accepts more."""
         assert self._handler is not None
         self._send(self._handler)
-        await asyncio.sleep(0)  # the transport defers a write to the end of the loop iteration
+        await asyncio.sleep(0)  # uvloop defers a write to the end of the loop iteration
         await self._writable.wait()
 
     def _send_keep_alive(self) -> None:
         """Repeats while a request is pending. Only whole messages are written to the transport, so
         a NOOP never lands inside one."""
         self._keep_alive = None
-        is_pending = self._is_answering or self._waiting or self._chunks
+        is_pending = self._is_answering or self._waiting or self._chunks.size
         if is_pending and self._is_authenticated():
             if self._writable.is_set():
                 self.transport.write(NOOP)
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
 
-    def _rest(self, handler: BoltHandler) -> None:
-        session = handler.session
-        if session.state is State.DEFUNCT or self._is_stopping or self.transport.is_closing():
-            handler.end()
-            self._disconnect(bytes(handler.out))
-        elif session.is_authenticated:
+    def _rest(self, session: Session) -> None:
+        assert self._task is not None
+        self._server.tasks.discard(self._task)
+        if session.is_authenticated:
             self._connections.mark_pooled(self)
         else:
             self._connections.mark_idle(self)

@@ -79,16 +79,15 @@ class Chunks:
     """Reassembles messages from chunked input."""
 
     def __init__(self) -> None:
+        self.size = 0
+        """The buffered bytes."""
         self._buffer = bytearray()
         self._message = BytesIO()
         """It hands over its buffer, where a ``bytearray`` would be copied."""
 
     def feed(self, data: bytes) -> None:
         self._buffer += data
-
-    def __len__(self) -> int:
-        """Return the number of buffered bytes."""
-        return len(self._buffer) + self._message.tell()
+        self.size += len(data)
 
     def next(self, bytes_max: int, setting: str | None = None) -> bytes | None:
         """Return the next message, or None if it is incomplete.
@@ -107,7 +106,9 @@ class Chunks:
                 return None
             message.write(come[2 : 2 + size])
             del come[: 2 + size]
+            self.size -= 2
             if not size and message.tell():  # an empty chunk on its own is a keep-alive
+                self.size -= message.tell()
                 self._message = BytesIO()
                 return message.getvalue()
         raise Violation("The message has too many small chunks")

@@ -6,9 +6,8 @@ message, so a revoked key can neither send further requests nor commit an open t
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
 from math import inf
 from secrets import token_hex
 from time import perf_counter
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from cluster_core.common.activity import ClientInfo
+from cluster_core.common.cancellation import CancelScope
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
@@ -51,6 +51,7 @@ from kotoba_server.bolt.values import (
     structure_of,
 )
 from kotoba_server.gateway.access import READ, client_of
+from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
@@ -110,6 +111,7 @@ class BoltHandler:
             "state": {},
         }
         """An ASGI-like scope, which access control and the audit log expect."""
+        self._byte_limit: TokenBucket | None = None
         self._is_admitted = False
         """True while it holds one of the key's read slots: from BEGIN or RUN until that ends."""
         self._transaction: CypherTransaction | None = None
@@ -120,7 +122,7 @@ class BoltHandler:
         """True if the current message may already have committed something."""
         self._has_committed = False
         """True if the streaming statement has committed. No later error may suggest otherwise."""
-        self._cancel_scope: asyncio.Timeout | None = None
+        self._cancel_scope = CancelScope(partial(Interrupted, "The client cancelled the statement"))
         self._connection_id = f"bolt-{token_hex(4)}"
         self._client: ClientInfo | None = None
 
@@ -147,27 +149,27 @@ class BoltHandler:
             self._fail(error, is_ignored=was_ignoring)
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
             del error  # a cycle with this frame would keep all of the statement's memory
-        if self.session.is_authenticated:
-            self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
+        if self._byte_limit is not None and self.session.is_authenticated:
+            self._byte_limit.spend(len(self.out) - self._response_start)
         self._claim.close()
         if not self.session.holds:
             self._release()
 
     def receives(self, size: int, *, may_refuse: bool) -> None:
         """Charge ``size`` received bytes to the key. Raises RateLimited only if ``may_refuse``."""
-        if not self.session.is_authenticated:
+        if self._byte_limit is None or not self.session.is_authenticated:
             return
         if may_refuse:
-            self._access.require_bytes(self._scope)
-        self._access.charge_bytes(self._scope, size)
+            self._byte_limit.take(0)
+        self._byte_limit.spend(size)
 
     def interrupt(self) -> None:
         """Stop the running statement, because the client stopped waiting. A commit goes on."""
         self.session.interrupt()
         if self._commits and self._client is not None:
             self._client.leave()
-        if self._cancel_scope is not None and not self._cancel_scope.expired():
-            self._cancel_scope.reschedule(0)
+        if not self._commits:
+            self._cancel_scope.cancel()
 
     def refuse(self, error: KotobaError) -> None:
         """Report ``error`` and end the session."""
@@ -234,17 +236,25 @@ class BoltHandler:
 
     def _admit(self) -> None:
         """Admit one more request under the key's limits."""
-        with self._access.audit.noting_refusals(self._scope):
+        try:
             if self._is_admitted:
                 self._access.admit_more(self._scope)
             else:
                 self._access.admit(self._scope, READ)
                 self._is_admitted = True
-            self._access.require_bytes(self._scope)
+                self._byte_limit = self._access.byte_limit(self._scope)
+            if self._byte_limit is not None:
+                self._byte_limit.take(0)
+        except KotobaError as error:
+            self._access.audit.note_refusal(self._scope, error)
+            raise
 
     def _check(self) -> None:
-        with self._access.audit.noting_refusals(self._scope):
+        try:
             self._access.check(self._scope)
+        except KotobaError as error:
+            self._access.audit.note_refusal(self._scope, error)
+            raise
 
     def _release(self) -> None:
         if self._transaction is not None:
@@ -299,11 +309,11 @@ class BoltHandler:
                 )
             if self._transaction is not None:
                 self._commits = kind == "schema"
-                async with self._interruptible():
+                with self._interruptible():
                     return await self._transaction.run(run.statement, run.parameters)
             session = session_in(run.options.bookmarks or ())
             self._commits = writes
-            async with self._interruptible():
+            with self._interruptible():
                 return await self._database.execute_cypher(
                     run.statement,
                     run.parameters,
@@ -329,7 +339,7 @@ class BoltHandler:
             while left and not result.is_exhausted:
                 if result.needs_part:
                     self._check()
-                    async with self._interruptible():
+                    with self._interruptible():
                         await result.next_part()
                 rows = result.take(left)
                 left -= 0 if left == -1 else len(rows)
@@ -370,7 +380,8 @@ class BoltHandler:
             await self._send_rows()
 
     async def _send_rows(self) -> None:
-        self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
+        if self._byte_limit is not None:
+            self._byte_limit.spend(len(self.out) - self._response_start)
         self._response_start = 0
         await self._flush()
         await self._pace.yield_now()
@@ -411,22 +422,11 @@ class BoltHandler:
         longest = self._database.config.limits.cypher_timeout_ms_max
         return None if options.tx_timeout is None else min(options.tx_timeout or longest, longest)
 
-    @asynccontextmanager
-    async def _interruptible(self) -> AsyncIterator[None]:
+    def _interruptible(self) -> CancelScope:
         """Raise Interrupted after :meth:`interrupt`. A statement that commits stops itself."""
         if self.session.ignores:
             raise Interrupted("The client cancelled the statement before it started")
-        patience = asyncio.timeout(None)
-        try:
-            async with patience:
-                self._cancel_scope = None if self._commits else patience
-                yield
-        except TimeoutError:
-            if patience.expired():
-                raise Interrupted("The client cancelled the statement") from None
-            raise
-        finally:
-            self._cancel_scope = None
+        return self._cancel_scope
 
     # Responses.
 

@@ -17,7 +17,7 @@
 
 from __future__ import annotations
 
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
@@ -47,7 +47,7 @@ OPEN_RESULTS_MAX: Final = LimitConfig().open_results_max
 _WITH_LOGON: Final = Version(5, 1)
 
 
-class State(Enum):
+class State(IntEnum):
     NEGOTIATION = auto()
     AUTHENTICATION = auto()
     READY = auto()
@@ -56,6 +56,9 @@ class State(Enum):
     FAILED = auto()
     DEFUNCT = auto()
 
+
+_UNAUTHENTICATED: Final = (State.NEGOTIATION, State.AUTHENTICATION, State.DEFUNCT)
+_HOLDING: Final = (State.STREAMING, State.TRANSACTION)
 
 _AFTER: Final[dict[tuple[State, type[Request]], State]] = {
     (State.NEGOTIATION, Hello): State.AUTHENTICATION,
@@ -89,6 +92,11 @@ class Session:
         self._results_max = results_max
         self.version: Final = version
         self.state = State.NEGOTIATION
+        self.is_authenticated = False
+        self.holds = False
+        """True if a transaction or result is open."""
+        self.ignores = False
+        """True if requests are ignored until RESET."""
         self._resets = 0
         """RESET messages that are queued."""
         self._results: dict[int, OpenResult] = {}
@@ -99,24 +107,10 @@ class Session:
         """True if this version authenticates with LOGON instead of HELLO."""
         return self.version >= _WITH_LOGON
 
-    @property
-    def is_authenticated(self) -> bool:
-        """True if the client is authenticated."""
-        return self.state not in (State.NEGOTIATION, State.AUTHENTICATION, State.DEFUNCT)
-
-    @property
-    def holds(self) -> bool:
-        """True if a transaction or result is open."""
-        return self.state in (State.STREAMING, State.TRANSACTION)
-
-    @property
-    def ignores(self) -> bool:
-        """True if requests are ignored until RESET."""
-        return self.state is State.FAILED or (self._resets > 0 and self.is_authenticated)
-
     def interrupt(self) -> None:
         """Record that a RESET has arrived, possibly behind other messages."""
         self._resets += 1
+        self.ignores = self.is_authenticated
 
     def admits(self, request: Request) -> bool:
         """Return True to execute ``request``, False to ignore it. Raises Violation."""
@@ -134,7 +128,7 @@ class Session:
 
     def succeed(self, request: Request) -> None:
         state = _AFTER[self.state, type(request)]
-        is_read = state is State.STREAMING and not self._results
+        is_read = not self._results and state is State.STREAMING
         is_greeted = type(request) is Hello and not self.has_logon
         self._enter(State.READY if is_read or is_greeted else state)
 
@@ -143,6 +137,8 @@ class Session:
 
     def _enter(self, state: State) -> None:
         self.state = state
+        self.is_authenticated, self.holds = state not in _UNAUTHENTICATED, state in _HOLDING
+        self.ignores = self.is_authenticated if self._resets else state is State.FAILED
         if not self.holds:
             while self._results:
                 self._results.popitem()[1].close()

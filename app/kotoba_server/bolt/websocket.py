@@ -22,7 +22,7 @@ from websockets.server import ServerProtocol
 
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.problems import Forbidden
-from kotoba_server.http.protocol import HEAD_BYTES_MAX, CoalescingTransport
+from kotoba_server.http.protocol import HEAD_BYTES_MAX, MeteredTransport
 
 __all__ = ["LINGER_S", "NOT_HTTP", "WebSocketTransport"]
 
@@ -48,7 +48,7 @@ class WebSocketTransport:
 
     def __init__(
         self,
-        socket: CoalescingTransport,
+        socket: MeteredTransport,
         gateway: Gateway,
         receive: Callable[[bytes], None],
         is_authenticated: Callable[[], bool],

@@ -42,7 +42,7 @@ from kotoba_server.http.exchange import (
 )
 from kotoba_server.tls import name_in
 
-__all__ = ["HEAD_BYTES_MAX", "BoundedHttp", "BoundedWebSocket", "CoalescingTransport"]
+__all__ = ["HEAD_BYTES_MAX", "BoundedHttp", "BoundedWebSocket", "MeteredTransport"]
 
 HEAD_BYTES_MAX: Final = 64 << 10
 """Limit on the request line and all headers together."""
@@ -414,21 +414,16 @@ class _Refused(Exception):
     """Raised in a callback to stop the parser."""
 
 
-class CoalescingTransport:
-    """Write-coalescing transport: defers a write until the next one or the next loop iteration.
+class MeteredTransport:
+    """A transport that knows how much of its output the client has read."""
 
-    This also helps complete responses. A write wakes the client, which may take over our core and
-    its caches, so all responses of an iteration are computed first and then sent.
-    """
-
-    __slots__ = ("_held", "_socket", "_taking", "_transport", "_written", "is_closing")
+    __slots__ = ("_socket", "_taking", "_transport", "_written", "is_closing")
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
         self.is_closing = transport.is_closing
         has_tls = transport.get_extra_info("sslcontext") is not None
         self._socket = transport.get_extra_info("socket") if has_tls and _TCP_INFO else None
-        self._held = b""
         self._written = 0
         self._taking = MinimumRate()
 
@@ -457,6 +452,30 @@ class CoalescingTransport:
         return self._written - left, left
 
     def write(self, data: bytes) -> None:
+        self._written += len(data)
+        if not self.is_closing():  # uvloop raises on a closed transport
+            self._transport.write(data)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transport, name)
+
+
+class CoalescingTransport(MeteredTransport):
+    """Write-coalescing transport: defers a write until the next one or the next loop iteration.
+
+    This also helps complete responses. A write wakes the client, which may take over our core and
+    its caches, so all responses of an iteration are computed first and then sent.
+    """
+
+    __slots__ = ("_held",)
+
+    _put = MeteredTransport.write
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        super().__init__(transport)
+        self._held = b""
+
+    def write(self, data: bytes) -> None:
         if self._held:
             data, self._held = self._held + data, b""
             self._put(data)
@@ -479,14 +498,6 @@ class CoalescingTransport:
         if self._held:
             data, self._held = self._held, b""
             self._put(data)
-
-    def _put(self, data: bytes) -> None:
-        self._written += len(data)
-        if not self.is_closing():  # uvloop raises on a closed transport
-            self._transport.write(data)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._transport, name)
 
 
 def _close_unless_continued(cycle: RequestResponseCycle) -> None:

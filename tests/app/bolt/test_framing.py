@@ -39,7 +39,7 @@ def test_messages_are_reassembled_from_any_fragmentation(piece: int) -> None:
         chunks.feed(data[at : at + piece])
         while (message := chunks.next(200_000)) is not None:
             found.append(message)
-    assert (found, len(chunks)) == (messages, 0)
+    assert (found, chunks.size) == (messages, 0)
 
 
 def test_an_oversized_message_is_refused_before_it_is_fully_received() -> None:

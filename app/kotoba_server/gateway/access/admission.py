@@ -6,8 +6,8 @@ holds (``reads``).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Iterable
+from contextlib import AbstractContextManager, nullcontext
 from typing import Final, Literal
 
 from starlette.routing import BaseRoute
@@ -17,12 +17,14 @@ from cluster_core.catalog.api_keys import ApiKey
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import Authenticator, identity_of
-from kotoba_server.gateway.access.rate_limits import RateLimits
-from kotoba_server.gateway.access.roles import STATEMENTS, Need, RouteTable, require_role
+from kotoba_server.gateway.access.rate_limits import RateLimits, TokenBucket
+from kotoba_server.gateway.access.roles import ADMIN, STATEMENTS, Need, RouteTable, require_role
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import RateLimited
+from kotoba_server.gateway.problems import Forbidden, RateLimited
 
 __all__ = ["Access"]
+
+_UNAUDITED: Final = nullcontext()
 
 
 class Access:
@@ -66,17 +68,21 @@ class Access:
         if (identity := identity_of(scope)).id:
             self._limits.usage_of(identity).requests.take()
 
-    @contextmanager
     def authorizing_statement(
         self, scope: Scope, kind: Literal["read", "load", "write", "schema"]
-    ) -> Iterator[None]:
-        """Check the role that a Cypher statement requires, and audit it. Raises Forbidden."""
-        need, identity = STATEMENTS[kind], identity_of(scope)
-        with self.audit.noting_refusals(scope):
-            require_role(identity, need)
+    ) -> AbstractContextManager[None]:
+        """Check the role that a Cypher statement requires, and audit it if that is ``admin``.
+
+        Raises Forbidden.
+        """
+        need = STATEMENTS[kind]
+        try:
+            require_role(identity_of(scope), need)
+        except Forbidden as error:
+            self.audit.note_refusal(scope, error)
+            raise
         scope["state"]["need"] = need
-        with self.audit.statement(scope):
-            yield
+        return self.audit.statement(scope) if need is ADMIN else _UNAUDITED
 
     def leave(self, scope: Scope) -> None:
         """Release the read slot of a finished request."""
@@ -105,10 +111,10 @@ class Access:
 
         return receive_and_count
 
-    def require_bytes(self, scope: Scope) -> None:
-        """Raise RateLimited if the key has exceeded its byte limit."""
-        if (identity := identity_of(scope)).id:
-            self._limits.usage_of(identity).bytes.take(0)
+    def byte_limit(self, scope: Scope) -> TokenBucket | None:
+        """Return the limit on the bytes that the request's key transfers; None without a key."""
+        identity = identity_of(scope)
+        return self._limits.usage_of(identity).bytes if identity.id else None
 
     def charge_bytes(self, scope: Scope, size: int) -> None:
         """Charge ``size`` transferred bytes to the key. Only its next request can be refused."""

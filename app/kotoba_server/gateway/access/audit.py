@@ -53,8 +53,8 @@ class Auditor:
 
     @contextmanager
     def statement(self, scope: Scope) -> Iterator[None]:
-        """Record the outcome of a Cypher statement if it requires an admin."""
-        need, identity = scope["state"]["need"], identity_of(scope)
+        """Record the outcome of a Cypher statement that requires an admin."""
+        identity = identity_of(scope)
         status = OutcomeUnknown.status
         try:
             yield
@@ -63,5 +63,4 @@ class Auditor:
             status = error.status
             raise
         finally:
-            if need is ADMIN:
-                self._log.administered(scope, status, identity.id)
+            self._log.administered(scope, status, identity.id)

@@ -6,7 +6,6 @@ A request claims memory as it arrives and as it is decoded, and holds it until i
 from __future__ import annotations
 
 import re
-from copy import copy
 from typing import Final, NamedTuple, Protocol
 
 from cluster_core.common.memory import Ceiling, MemoryBudget, Reservation
@@ -48,7 +47,10 @@ class Claim:
 
     def add(self, size: int, scratch: int = 0, /) -> None:
         """``scratch`` more bytes are needed only in this turn, and are exempt from the ceiling."""
-        self.resize(self._size + size)
+        if self._size + size > UNCLAIMED_BYTES:
+            self.resize(self._size + size)
+        else:
+            self._size += size
         if scratch > UNCLAIMED_BYTES:
             self._memory.budget.reserve("parameters", scratch).release()
 
@@ -68,13 +70,16 @@ class Claim:
 
     def hand_over(self) -> Claim:
         """Move everything to a new claim, and return that."""
-        other = copy(self)
+        other = Claim(self._memory)
+        other._size, other._reservation = self._size, self._reservation
         self._size, self._reservation = 0, None
         return other
 
     def close(self) -> None:
         """Release everything. The claim may be used again."""
-        self.resize(0)
+        self._size = 0
+        if self._reservation is not None:
+            self._reservation.release()
 
 
 class TextSize:
