@@ -661,6 +661,8 @@ class Server:
             ),
             self.searches,
             ResourceGovernor(self.memory),
+            self.validation,
+            self.advisory_locks,
         )
         return Statements(context)
 

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import transactions
+from cluster_core.coordinator.statements.execution import history
 from cluster_core.coordinator.write.assembly import fingerprint_in_pauses
 from cluster_core.errors import Conflict, InvalidRequest, KotobaError, Overloaded, TooLarge
 from cluster_core.graph.requests.fingerprints import fingerprint_with_refs, transaction_fingerprint
@@ -234,7 +234,7 @@ async def test_the_size_of_a_value_can_be_raised() -> None:
 
 
 async def test_a_conflict_names_the_limit_on_validated_changes(cluster, monkeypatch) -> None:
-    monkeypatch.setattr(transactions, "REPLAYED_BYTES_MAX", 0)
+    monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
     transaction = cluster.begin_cypher()
     await transaction.run("MERGE (:Searched {n: 1})")
     await cluster.execute_cypher("UNWIND range(1, 20) AS i CREATE (:Other)")

@@ -34,9 +34,11 @@ from tests.simulation.schedules import restoring
 from tests.simulation.schedules.divergence import GROUP, a_changed_byte, damage
 from tests.simulation.schedules.feed import follow
 from tests.simulation.schedules.members import join
+from tests.simulation.schedules.open_transactions import rolled_back
 from tests.simulation.schedules.standby import caught_up, come_to
 from tests.simulation.schedules.steps import (
     AT_HOME_S,
+    CLOSED_S,
     ask,
     at_home,
     create,
@@ -68,6 +70,7 @@ async def live(world: World) -> None:
         await _administer(node)
         await node.ask(_read_versions)
         await node.ask(_commit_large_transactions)
+        await _roll_back_updates(node, vertices)
         await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
     await _use_unique_keys(world)
     await world.nodes[0].ask(_violate_a_constraint)
@@ -131,6 +134,13 @@ async def _commit_large_transactions(cluster: KotobaCluster) -> None:
     )
     for number, statement in enumerate(statements):
         await cluster.execute_cypher(statement, idempotency_key=f"{cluster.node.node_id}-{number}")
+
+
+async def _roll_back_updates(node: SimNode, vertices: list[Digest]) -> None:
+    """Take and release advisory locks, also in a validation round."""
+    await asyncio.sleep(CLOSED_S)
+    for vertex in vertices:
+        await rolled_back(node, "MATCH (x) WHERE elementId(x) = $x SET x.seen = rand()", x=vertex)
 
 
 async def _terminate(cluster: KotobaCluster, *, servers: list[NodeName]) -> None:

@@ -6,7 +6,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import transactions
+from cluster_core.coordinator.statements.execution import history
 from cluster_core.errors import Conflict
 from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -171,7 +171,7 @@ READS = [
     ],
 )
 async def test_a_writer_conflicts_on_the_listed_keys_alone(node, monkeypatch, read, harmful):
-    monkeypatch.setattr(transactions, "REPLAYED_BYTES_MAX", 0)
+    monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
     await rows_of(node, "MATCH (n:Written) DELETE n")
     await rows_of(node, "CREATE (:Written {id: 1, hidden: true})")
     first, second = node.begin_cypher(), node.begin_cypher()

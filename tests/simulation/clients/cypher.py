@@ -137,6 +137,8 @@ class CypherClient(Client):
             await self._operate(name)
         elif kind < 0.35:
             await self._transact(name, [self._some_step() for _ in range(2)])
+        elif kind < 0.45:
+            await self._transact(name, [self._some_step()])
         else:
             await self._state(name, self._some_step(), is_keyed=kind < 0.8)
 
@@ -208,9 +210,10 @@ class CypherClient(Client):
             answers = []
             try:
                 for step in steps:
-                    answers.append(sorted((await transaction.run(*step.asked(None))).rows[0][0]))
+                    asked = step.asked(name if writes and len(steps) == 1 else None)
+                    answers.append(sorted((await transaction.run(*asked)).rows[0][0]))
                     await asyncio.sleep(think_s)
-                if writes:
+                if writes and len(steps) > 1:
                     await transaction.run(_RECEIPT, {"receipt": name})
                 return answers, await transaction.commit(), writes
             except TooLarge as error:

@@ -4,10 +4,16 @@ from typing import Any
 
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution import retry
+from cluster_core.coordinator.statements.execution.retry import RetryLoop
+from cluster_core.coordinator.statements.execution.transactions import OpenTransaction
+from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.replication.confirmed_leaders import Leader
+from cluster_core.txn import validation_round
+from cluster_core.txn.validation_round import ValidationRounds
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
-from tests.simulation.schedules import speculation
+from tests.simulation.schedules import open_transactions, speculation
 
 __all__ = ["MUTANTS"]
 
@@ -55,6 +61,65 @@ def commits_speculation_unvalidated(patch):
     )
 
 
+async def _passes(*_, **__):
+    """Stands for a validation round that finds nothing."""
+
+
+def responds_unvalidated(patch):
+    """The first statement of a transaction returns the rows of the closed snapshot."""
+    patch.setattr(WriteLocks, "validate", _passes)
+
+
+def validates_rows_despite_intents(patch):
+    """A validation round looks only at versions."""
+    patch.setattr(validation_round, "conflicting_writer", lambda *_: None)
+
+
+def validates_rows_without_quorum(patch):
+    """A validation round trusts every server that believes that it leads."""
+    decide = ValidationRounds._decide
+
+    def trusting(self, number, validation, responses, confirmed):
+        groups = validation_round._groups(validation)
+        claimed = {group: Leader(node, 0) for group, node in groups if node in responses}
+        decide(self, number, validation, responses, claimed)
+
+    patch.setattr(ValidationRounds, "_decide", trusting)
+
+
+def continues_on_the_closed_snapshot(patch):
+    """The second statement of a transaction reads the snapshot of the first."""
+    patch.setattr(SnapshotReader, "refresh", _passes)
+
+
+def refreshes_unvalidated(patch):
+    """A transaction moves to a strong snapshot, and keeps its earlier reads unchecked."""
+
+    async def refresh(self, store, speculated):
+        self._speculated = None
+        await store.snapshot_reader.refresh()
+        return store
+
+    patch.setattr(OpenTransaction, "_refresh", refresh)
+
+
+def validates_no_unique_keys(patch):
+    """A statement's check for duplicates is left out of its validation."""
+    patch.setattr(ReadTracker, "unique_keys", lambda *_: None)
+
+
+def trusts_an_advisory_lock(patch):
+    """A transaction that has taken its locks commits without its read set."""
+    commit = RetryLoop.commit
+
+    async def unvalidated(self, store, item, keyed=None):
+        if WriteLocks(self._context, 0)._changed(store):
+            store.snapshot_reader.read_tracker.read_set = lambda *_: []
+        return await commit(self, store, item, keyed)
+
+    patch.setattr(RetryLoop, "commit", unvalidated)
+
+
 def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
     fields = {"checker": "schedule", "within": 3} | fields
     return Mutant(
@@ -82,5 +147,40 @@ MUTANTS = [
         returns_a_speculative_refusal,
         "a speculative attempt whose commit is refused runs again",
         speculation.speculate_into_a_constraint,
+    ),
+    _seen_by(
+        responds_unvalidated,
+        "a speculative statement responds only if its reads are current",
+        open_transactions.roll_back_right_after_a_write,
+    ),
+    _seen_by(
+        validates_rows_despite_intents,
+        "an intent on what a speculative statement read fails its validation",
+        open_transactions.roll_back_behind_an_intent,
+    ),
+    _seen_by(
+        validates_rows_without_quorum,
+        "only a confirmed leader validates a speculative statement",
+        open_transactions.roll_back_at_a_deposed_leader,
+    ),
+    _seen_by(
+        continues_on_the_closed_snapshot,
+        "only the first statement of a transaction reads a closed snapshot",
+        open_transactions.continue_past_a_change,
+    ),
+    _seen_by(
+        refreshes_unvalidated,
+        "a transaction keeps its reads on a later snapshot only if they are current",
+        open_transactions.continue_after_a_change,
+    ),
+    _seen_by(
+        validates_no_unique_keys,
+        "a speculative statement validates that its unique keys are free",
+        open_transactions.duplicate_a_new_key,
+    ),
+    _seen_by(
+        trusts_an_advisory_lock,
+        "a commit validates its reads even if it took their advisory locks",
+        open_transactions.outlast_a_lease,
     ),
 ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from cluster_core.catalog.indexes import IndexTable
@@ -19,7 +19,7 @@ from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
-from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX
+from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX, Speculation
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.statements.writes.cid_assignment import Origin
@@ -28,6 +28,8 @@ from cluster_core.csv_input.files import CsvFiles
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.replication.router import Router
 from cluster_core.scan.results import ServedConsistency
+from cluster_core.txn.advisory_locks import AdvisoryLocks
+from cluster_core.txn.validation_round import ValidationRounds
 
 __all__ = ["StatementContext"]
 
@@ -49,6 +51,9 @@ class StatementContext:
     deployment: Deployment
     searches: SearchIndexes
     governor: ResourceGovernor
+    validation: ValidationRounds
+    advisory_locks: AdvisoryLocks
+    speculation: Speculation = field(default_factory=Speculation)
 
     def snapshot_reader(
         self,
@@ -70,17 +75,11 @@ class StatementContext:
             self.reads, self.indexes, self.limits, take, track_reads=track_reads, lasting=lasting
         )
 
-    def speculative_reader(self) -> SnapshotReader | None:
-        """Create a reader for a small write on a closed snapshot, if there is a recent one."""
-        if (snapshot := self.queries.speculative()) is None:
-            return None
-
-        async def take(_deadline: float) -> tuple[Snapshot, ServedConsistency]:
-            return snapshot, "strong"
-
-        return SnapshotReader(
-            self.reads, self.indexes, self._speculative_limits, take, track_reads=True
-        )
+    def speculate(self, reader: SnapshotReader) -> bool:
+        """Have a new ``reader`` use a closed snapshot. Return False if there is no recent one."""
+        if (snapshot := self.queries.speculative()) is not None:
+            reader.speculate(snapshot, self._speculative_limits)
+        return snapshot is not None
 
     @cached_property
     def _speculative_limits(self) -> LimitConfig:

@@ -15,6 +15,7 @@ from cluster_core.common.time_slice import in_slices
 from cluster_core.coordinator.statements.activity.registry import Activity, Statement
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import as_operations, commit_item
 from cluster_core.coordinator.statements.results import (
     decode_stored_result,
@@ -153,6 +154,7 @@ class RetryLoop:
         self.cluster_version = context.router.cluster_version
         self.activity: Final = activity
         self.deadline = deadline
+        self._locks = WriteLocks(context, activity.number)
         self._pause_s = PAUSE_S
         self._conflict: Conflict | None = None
         self._is_in_doubt = False
@@ -180,15 +182,22 @@ class RetryLoop:
                     if done is None:
                         continue
                     try:
-                        return await end(store, *done)
+                        outcome = await end(store, *done)
                     except RequestError as error:
+                        self._locks.release()
                         if _may_be_stale(error, store):
                             continue
                         if not isinstance(error, Outdated | NameTaken):
                             raise
                         await self.pause(error)
+                    else:
+                        if done[1] is not None:
+                            self._locks.committed()
+                        return outcome
         except RetryError as error:
             raise self.client_error(error) from None
+        finally:
+            self._locks.release()
 
     def client_error(self, error: RetryError) -> KotobaError:
         """Return the error for the client, which is OutcomeUnknown if an earlier attempt is in
@@ -200,11 +209,14 @@ class RetryLoop:
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
     ) -> tuple[T, TransactionItem | None] | None:
         store.snapshot_reader.begin(self.deadline)
+        store.snapshot_reader.oldest = self._locks.newest
         snapshot_due = in_ms(self._context.limits.timeout_ms)
         store.report_to(self.activity)
         try:
             async with self.activity.in_time(self.deadline):
                 outcome = await work(store)
+                if store.changes.touched and not await self._queue(store):
+                    return None
                 item = await commit_item(self._context, store)
         except ReadAgain as again:
             self._context.clock.merge(again.timestamp)
@@ -232,6 +244,13 @@ class RetryLoop:
             if item is not None or await store.snapshot_reader.stands():
                 return outcome, item
         return None
+
+    async def _queue(self, store: SnapshotStore) -> bool:
+        """Wait behind the other writers of hot entities. Return False if one has written."""
+        if await self._locks.take(store, self.deadline, only_hot=True):
+            return True
+        self._conflict = conflict()
+        return False
 
     async def pause(self, cause: KotobaError) -> None:
         """Back off after a conflict. Raises Conflict if there is no time for another attempt."""
@@ -302,12 +321,10 @@ def _under_key(item: TransactionItem | None, keyed: TransactionItem | None) -> T
 def writable(
     context: StatementContext, partition: int | None = None, *, speculative: bool = False
 ) -> SnapshotStore:
-    reader = context.speculative_reader() if speculative else None
-    return SnapshotStore(
-        context,
-        reader or context.snapshot_reader(track_reads=True),
-        cache(partial(context.origin, partition)),
-    )
+    reader = context.snapshot_reader(track_reads=True)
+    if speculative:
+        context.speculate(reader)
+    return SnapshotStore(context, reader, cache(partial(context.origin, partition)))
 
 
 async def committed(

@@ -1,12 +1,15 @@
-"""Speculative execution: small auto-commit writes first run on a closed snapshot.
+"""Speculative execution: small writes first run on a closed snapshot.
 
-A strong snapshot takes two rounds among all servers, which cost more than the write itself, and
-concurrent rounds refuse each other. A closed snapshot (``read/follower_reads.py``) costs no
-message, but is a few ticks old. That is enough for an attempt that commits, because validation
-proves that all it read is still current. No other outcome of such an attempt counts: after an
-error, a failed validation or a run without changes, the statement runs again on a strong snapshot.
+A strong snapshot takes two rounds among all servers, which cost more than the write itself. A
+closed snapshot (``read/follower_reads.py``) costs no message, but is a few ticks old. So a result
+counts only once validation has proved that all it read is still current:
 
-A failed attempt is wasted work, so each statement text is judged by its earlier runs.
+- An auto-commit statement is validated by its commit.
+- The first statement of an explicit transaction returns its rows before the commit, so it needs a
+  validation round (``txn/validation_round.py``), which asks only the leaders that it read from.
+
+No other outcome counts: after an error, a failed validation or a run without changes, the statement
+runs again on a strong snapshot. That is wasted work, so each text is judged by its earlier runs.
 """
 
 from __future__ import annotations
@@ -44,10 +47,10 @@ class Speculation:
         backoff.skips_left -= 1
         return backoff.skips_left < 0
 
-    def note_attempt(self, text: str, *, has_committed: bool) -> None:
+    def note_attempt(self, text: str, *, has_succeeded: bool) -> None:
         """Record the outcome of a speculative attempt. Each failure doubles the pause."""
         if (backoff := self._small.get(hash(text))) is not None:
-            skips = 0 if has_committed else min(2 * backoff.skips + 1, SKIPS_MAX)
+            skips = 0 if has_succeeded else min(2 * backoff.skips + 1, SKIPS_MAX)
             backoff.skips = backoff.skips_left = skips
 
     def note_size(self, text: str, scanned: int, changes: int) -> None:

@@ -34,7 +34,6 @@ from cluster_core.coordinator.statements.execution.retry import (
     run_once,
     writable,
 )
-from cluster_core.coordinator.statements.execution.speculation import Speculation
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
@@ -71,7 +70,6 @@ class Statements:
         self._context = context
         self._admission = Admission(context.limits)
         self._notifier = Notifier(context)
-        self._speculation = Speculation()
         self.columns = context.columns
 
     async def prepare(
@@ -195,14 +193,14 @@ class Statements:
     async def _write_atomically(
         self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
     ) -> CypherResult:
-        speculation, text = self._speculation, statement.text
+        speculation, text = self._context.speculation, statement.text
         home = None if keyed is None else keyed.partition
         store: SnapshotStore | None = None
 
         def make_store() -> SnapshotStore:
             nonlocal store
             if store is not None and store.snapshot_reader.is_speculative:
-                speculation.note_attempt(text, has_committed=False)
+                speculation.note_attempt(text, has_succeeded=False)
             speculative = store is None and speculation.should_try(text)
             store = writable(self._context, home, speculative=speculative)
             return store
@@ -211,7 +209,7 @@ class Statements:
         result = await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
         assert store is not None
         if store.snapshot_reader.is_speculative:
-            speculation.note_attempt(text, has_committed=True)
+            speculation.note_attempt(text, has_succeeded=True)
         speculation.note_size(text, result.scanned, len(store.changes.touched))
         return result
 

@@ -1,9 +1,12 @@
 """Explicit Cypher transactions of several statements, with optimistic concurrency control.
 
-The statements see one snapshot and their own writes. No lock is held between statements, and the
-commit works like that of a single statement. If the read set is outdated by then, a small
-transaction is *replayed* on a new snapshot. If every statement returns the same result as before,
-the client would have sent the same statements, so the replay is committed instead.
+The statements see one snapshot and their own writes, and the commit works like that of a single
+statement. If the read set is outdated by then, a small transaction is *replayed* on a new snapshot
+(``history.py``). So it is, before a statement responds, if that statement has changed an entity
+that another transaction has written since (``write_locks.py``).
+
+A first statement that writes may run on a closed snapshot (``speculation.py``). If another follows,
+the transaction moves to a strong snapshot, and validates its reads again to keep their results.
 
 Streamed results may stay open while other read-only statements run. Before a statement that writes
 they are read to the end, because a statement must not see the changes of a later one.
@@ -16,19 +19,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 from msgspec.structs import replace
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.deadlines import in_ms
-from cluster_core.common.types import Timestamp
+from cluster_core.common.types import GroupId, Timestamp, group_of
+from cluster_core.common.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.activity.registry import Statement
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.history import History
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.coordinator.statements.execution.retry import (
     RetryLoop,
@@ -42,25 +47,29 @@ from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
     run_streaming,
 )
+from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import commit_item
-from cluster_core.coordinator.statements.results import encode_observed
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
+    Conflict,
     InvalidRequest,
+    KotobaError,
     NameTaken,
     Outdated,
     RequestError,
+    Terminated,
     TooLarge,
 )
-from cluster_core.graph.model.values import encode_message
+from cluster_core.graph.evaluation.read_set import ReadSet
+from cluster_core.scan.host import ReadAgain
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["OpenTransaction"]
 
-REPLAYED_BYTES_MAX: Final = 256 << 10
-"""Limit on the statements, parameters and results that are kept for a replay."""
+RERUNS_MAX: Final = 8
+"""A statement that changes other entities in each run goes on without their locks after so many."""
 
 
 class OpenTransaction:
@@ -94,16 +103,14 @@ class OpenTransaction:
         self._integer_ids = integer_ids
         self._session = freshness.session or 0
         self._origin = cache(context.origin)
-        snapshot_reader = context.snapshot_reader(
-            freshness if read_only else Freshness(), track_reads=not read_only, lasting=True
-        )
-        self._store: SnapshotStore | None = SnapshotStore(
-            context, snapshot_reader, self._origin, eager_constraints=eager_constraints
-        )
+        self._freshness = freshness if read_only else Freshness()
+        self._eager_constraints = eager_constraints
+        self._store: SnapshotStore | None = self._new_store()
         """None once the transaction has ended."""
-        self._history: list[tuple[Statement, bytes]] | None = None if read_only else []
-        """Each statement with its encoded result, or None if a replay is not possible."""
-        self._history_bytes = 0
+        self._history = None if read_only else History()
+        """None if a replay is not possible."""
+        self._speculated: str | None = None
+        """The text of the first statement, while the store has its closed snapshot."""
         self._whole_ms = timeout_ms or context.limits.open_transaction_ms
         self._step_ms = timeout_ms or context.limits.cypher_timeout_ms
         self._deadline = in_ms(self._whole_ms)
@@ -118,6 +125,15 @@ class OpenTransaction:
         self._activity = context.activity.local.begin(client)
         self._store.report_to(self._activity)
         self._activity.on_terminate = self.rollback
+        self._locks = WriteLocks(context, self._activity.number)
+
+    def _new_store(self) -> SnapshotStore:
+        reader = self._context.snapshot_reader(
+            self._freshness, track_reads=not self._is_read_only, lasting=True
+        )
+        return SnapshotStore(
+            self._context, reader, self._origin, eager_constraints=self._eager_constraints
+        )
 
     @property
     def id(self) -> str:
@@ -136,12 +152,12 @@ class OpenTransaction:
                 self._context, statement, parameters, integer_ids=self._integer_ids
             )
             self._require_allowed(prepared)
-            self._has_run = True
+            is_first, self._has_run = not self._has_run, True
             if prepared.program.in_transactions:
                 return await self._run_batches(prepared, store)
             while self._suspended and prepared.program.access != "read":
                 await self._suspended[0].buffer()
-            result = await self._execute(prepared, store)
+            result, store = await self._execute(prepared, store, is_first=is_first)
             if self._activity.client.wants_notifications:
                 has_changes = bool(store.changes.touched)
                 result = await self._notifier.annotated(prepared, result, has_changes=has_changes)
@@ -151,20 +167,28 @@ class OpenTransaction:
         finally:
             if not self.is_open:  # the statement may have taken memory since the rollback
                 store.account.close()
+                self._locks.release()
         if isinstance(result.rest, SuspendedStatement):
             self._adopt(result.rest)
-        if store.has_read_files:  # a replay could commit other content with the same result
+        # With files, a replay could commit other content with the same result.
+        if self._history and (store.has_read_files or not self._history.keep(prepared, result)):
             self._history = None
-        self._keep(prepared, result)
         return replace(result, asked_session=self._session)
 
-    async def _execute(self, statement: Statement, store: SnapshotStore) -> CypherResult:
+    async def _execute(
+        self, statement: Statement, store: SnapshotStore, *, is_first: bool
+    ) -> tuple[CypherResult, SnapshotStore]:
+        """Return the result, and the store that has it."""
         store.snapshot_reader.begin(self._step())
         self._activity.begin_statement(statement)
         try:
             with self._admission.statement():
                 async with self._activity.in_time(store.snapshot_reader.deadline):
-                    if self._streams:
+                    if self._speculated is not None:
+                        store = await self._refresh(store, self._speculated)
+                    if statement.program.access == "write":
+                        result, store = await self._write(statement, store, is_first=is_first)
+                    elif self._streams:
                         result = await run_streaming(
                             self._context, self._admission, statement, store
                         )
@@ -175,7 +199,98 @@ class OpenTransaction:
             raise
         if result.rest is None:
             self._activity.end_statement(statement, None)
-        return result
+        return result, store
+
+    # Statements that write.
+
+    async def _write(
+        self, statement: Statement, store: SnapshotStore, *, is_first: bool
+    ) -> tuple[CypherResult, SnapshotStore]:
+        """Run the statement until what it has changed is current.
+
+        A later statement locks only hot entities, or each would add a round trip.
+        """
+        deadline, speculation = store.snapshot_reader.deadline, self._context.speculation
+        if is_first and self._may_speculate(statement, store):
+            if (result := await self._speculate(statement, store)) is not None:
+                return result, store
+            store = await self._restart(store)
+        result = await run_once(self._context, statement, store)
+        for _ in range(RERUNS_MAX):
+            if self._history is None or store.has_read_files:
+                break
+            if await self._locks.take(store, deadline, only_hot=not is_first):
+                break
+            store = await self._restart(store)
+            result = await run_once(self._context, statement, store)
+        if is_first:
+            speculation.note_size(statement.text, result.scanned, len(store.changes.touched))
+        return result, store
+
+    def _may_speculate(self, statement: Statement, store: SnapshotStore) -> bool:
+        return (
+            self._context.router.cluster_version() >= VALIDATION_ROUNDS
+            and self._context.speculation.should_try(statement.text)
+            and self._context.speculate(store.snapshot_reader)
+        )
+
+    async def _speculate(self, statement: Statement, store: SnapshotStore) -> CypherResult | None:
+        """Run the statement on the closed snapshot. Return None unless its reads are current.
+
+        A search would be validated in all partitions, which costs more than a strong snapshot. A
+        transaction without changes must not conflict, which it could in :meth:`_refresh`.
+        """
+        reader, is_contended = store.snapshot_reader, False
+        try:
+            result = await run_once(self._context, statement, store)
+            read_set = _read_set_of(store)
+            if store.changes.touched and not any(reads.sieves for _, reads in read_set):
+                if reader.is_speculative:
+                    await self._locks.validate(store, read_set, reader.deadline)
+                    self._speculated = statement.text
+                reader.end_speculation()
+                return result
+        except Terminated:
+            raise
+        except (KotobaError, ReadAgain) as error:
+            is_contended = isinstance(error, Conflict) and "is_locked" in error.extra
+            if isinstance(error, Conflict | Outdated):
+                await self._locks.queue(reader.deadline)
+        if not is_contended:  # otherwise this run has found the locks to wait for
+            self._context.speculation.note_attempt(statement.text, has_succeeded=False)
+        return None
+
+    async def _refresh(self, store: SnapshotStore, speculated: str) -> SnapshotStore:
+        """Leave the closed snapshot, because a further statement must not read stale data.
+
+        If the earlier reads are still current after the strong snapshot, they hold in it too. That
+        spares a replay, which fails for a statement that returns random values.
+        """
+        self._speculated = None
+        self._context.speculation.note_attempt(speculated, has_succeeded=False)
+        read_set = _read_set_of(store)
+        await store.snapshot_reader.refresh()
+        try:
+            await self._context.validation.validate(read_set, store.snapshot_reader.deadline)
+        except KotobaError:
+            self._locks.release()
+            return await self._restart(store)
+        return store
+
+    async def _restart(self, outdated: SnapshotStore) -> SnapshotStore:
+        """Replace the store by one that has replayed the earlier statements. Raises Conflict."""
+        self._require_open()
+        if self._history is None:
+            raise conflict()
+        deadline = outdated.snapshot_reader.deadline
+        outdated.account.close()
+        store = self._store = self._new_store()
+        store.snapshot_reader.oldest = self._locks.newest
+        store.snapshot_reader.begin(deadline)
+        await self._history.replay(self._context, store)
+        store.snapshot_reader.begin(deadline)
+        store.report_to(self._activity)
+        return store
 
     async def _run_batches(self, statement: Statement, store: SnapshotStore) -> CypherResult:
         """Each batch has a statement's timeout. That of the transaction starts again afterwards."""
@@ -196,27 +311,32 @@ class OpenTransaction:
         self._session = max(self._session, result.timestamp)
         return replace(result, asked_session=self._session)
 
+    # The end.
+
     async def commit(self) -> Timestamp:
         store, history = self._require_open(), self._history
         self._close()  # the transaction ends whatever the outcome
         try:
             return await self._commit(store, history)
         finally:
+            self._locks.release()
             store.account.close()
             self._activity.end()
 
-    async def _commit(
-        self, store: SnapshotStore, history: list[tuple[Statement, bytes]] | None
-    ) -> Timestamp:
+    async def _commit(self, store: SnapshotStore, history: History | None) -> Timestamp:
         if not store.changes.touched:
-            return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
+            return self._read_at(store)
         attempts = RetryLoop(self._context, self._step(), self._activity)
         store.snapshot_reader.begin(attempts.deadline)  # a write set may look up unique keys
+        if self._speculated is not None:
+            self._context.speculation.note_attempt(self._speculated, has_succeeded=True)
 
         async def end(store: SnapshotStore, _: None, item: TransactionItem | None) -> Timestamp:
             if item is None:
-                return store.snapshot_reader.timestamp or self._context.clock.latest
-            return (await attempts.commit(store, item)).timestamp
+                return self._read_at(store)
+            timestamp = (await attempts.commit(store, item)).timestamp
+            self._locks.committed()
+            return timestamp
 
         with self._admission.statement():
             try:
@@ -225,14 +345,24 @@ class OpenTransaction:
             except (Outdated, NameTaken) as error:
                 if history is None or isinstance(error, NameTaken):
                     raise conflict(error) from None
+                self._locks.release()
                 await attempts.pause(error)
             return await attempts.until_done(
-                self._replay_store, lambda new: self._replay(history, new), end
+                self._replay_store, partial(history.replay, self._context), end
             )
+
+    def _read_at(self, store: SnapshotStore) -> Timestamp:
+        return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
+
+    def _replay_store(self) -> SnapshotStore:
+        return SnapshotStore(
+            self._context, self._context.snapshot_reader(track_reads=True), self._origin
+        )
 
     def rollback(self) -> None:
         if self._store is not None:
             self._store.account.close()
+            self._locks.release()
             self._close()
             self._activity.end()
 
@@ -300,33 +430,9 @@ class OpenTransaction:
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
 
-    # Replaying.
 
-    def _keep(self, statement: Statement, result: CypherResult) -> None:
-        if self._history is None or statement.program.access == "schema":
-            return
-        answer = encode_observed(result)
-        self._history_bytes += len(
-            encode_message([statement.text, dict(statement.parameters), answer])
-        )
-        if answer is None or self._history_bytes > REPLAYED_BYTES_MAX:
-            self._history = None
-        else:
-            self._history.append((statement, answer))
-
-    def _replay_store(self) -> SnapshotStore:
-        return SnapshotStore(
-            self._context, self._context.snapshot_reader(track_reads=True), self._origin
-        )
-
-    async def _replay(self, history: list[tuple[Statement, bytes]], store: SnapshotStore) -> None:
-        """Run the statements again. Raises Conflict if any result differs."""
-        store.activity = None  # TERMINATE must not run twice
-        for statement, answer in history:
-            store.snapshot_reader.begin(store.snapshot_reader.deadline)
-            try:
-                result = await run_once(self._context, statement, store)
-            except RequestError:
-                raise conflict() from None
-            if encode_observed(result) != answer:
-                raise conflict()
+def _read_set_of(store: SnapshotStore) -> list[tuple[GroupId, ReadSet]]:
+    reader = store.snapshot_reader
+    assert reader.read_tracker is not None
+    read_set = reader.read_tracker.read_set(reader.timestamp)
+    return [(group_of(partition), reads) for partition, reads in read_set]

@@ -124,6 +124,12 @@ class SnapshotReader:
     reach the client before all reads are done, so that the reads cannot restart.
     """
 
+    oldest: Timestamp = 0
+    """The lowest acceptable timestamp of a strong snapshot. A write that is proposed but not yet
+    acknowledged may be above one.
+    """
+    _speculation: tuple[Snapshot, LimitConfig] | None = None
+
     def __init__(
         self,
         reads: Reads,
@@ -153,6 +159,21 @@ class SnapshotReader:
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
+
+    def speculate(self, snapshot: Snapshot, limits: LimitConfig) -> None:
+        """Read a ``snapshot`` that may be stale, within narrower ``limits``."""
+        self._speculation = snapshot, limits
+
+    def end_speculation(self) -> None:
+        """Treat the snapshot, if any, as an ordinary one, because its reads have been validated."""
+        self._speculation = self._gather = None
+        if self.snapshot is not None:
+            self.snapshot = Snapshot(self.snapshot.point)
+
+    async def refresh(self) -> None:
+        """Move to a new snapshot. The caller must then validate all earlier reads."""
+        self.oldest, self.snapshot, self._gather = self.timestamp, None, None
+        await self._reading()
 
     def prolong(self, deadline: float) -> None:
         """Give the current statement, and its open scans, a new deadline and scan budget."""
@@ -234,14 +255,19 @@ class SnapshotReader:
 
     async def _reading(self) -> _StatementGather:
         if self._gather is None:
+            limits = self._limits
+            if self._speculation is not None:
+                self.snapshot, limits = self._speculation
             async with self._taking:
                 while self.snapshot is None:
                     self._has_asked = True
                     snapshot, self.consistency = await self._take(self.deadline)
+                    if snapshot.point.timestamp < self.oldest:
+                        continue
                     if not self.is_lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
             make = _SpeculativeGather if self.snapshot.is_speculative else _StatementGather
-            gather = make(self._reads, self.snapshot.point, self._limits, self.deadline)
+            gather = make(self._reads, self.snapshot.point, limits, self.deadline)
             gather.is_lasting = self.is_lasting
             self._gather = self._gather or gather
         self._require_whole(self._gather)
@@ -297,7 +323,11 @@ class SnapshotReader:
     async def indexes_on(self, labels: Sequence[str]) -> list[IndexDefinition]:
         """Return the indexes on ``labels`` that were ready at the snapshot."""
         timestamp = (await self._reading()).point.timestamp
-        return [one for one in self._indexes.ready_on(labels) if one.since <= timestamp]
+        ready = self._indexes.ready_on(labels)
+        usable = [one for one in ready if one.since <= timestamp]
+        if self.is_speculative and len(usable) < len(ready):
+            raise ReadAgain(timestamp)  # or the statement would overlook a new constraint
+        return usable
 
     async def owners(
         self, index: IndexDefinition, wanted: Sequence[Sequence[Value]]
@@ -314,8 +344,13 @@ class SnapshotReader:
         return [one for one in vertices if isinstance(one, Vertex)]
 
     async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
-        """The owner of each unique key. Not added to the read set: the commit checks uniqueness."""
-        return await (await self._reading()).owners(wanted)
+        """The owner of each unique key. The commit checks uniqueness, so unowned keys enter the
+        read set only on a snapshot that may be stale.
+        """
+        found = await (await self._reading()).owners(wanted)
+        if self.is_speculative and (tracker := self.read_tracker) is not None:
+            tracker.unique_keys(key for key, one in zip(wanted, found, strict=True) if one is None)
+        return found
 
     # Entities.
 

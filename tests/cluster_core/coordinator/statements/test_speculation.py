@@ -8,24 +8,24 @@ from cluster_core.coordinator.statements.execution.speculation import (
 )
 
 
-def tried_runs(speculation, runs, *, has_committed):
+def tried_runs(speculation, runs, *, has_succeeded):
     tried = []
     for run in range(runs):
         if speculation.should_try("a"):
             tried.append(run)
-            speculation.note_attempt("a", has_committed=has_committed)
+            speculation.note_attempt("a", has_succeeded=has_succeeded)
         speculation.note_size("a", 1, 1)
     return tried
 
 
 def test_a_text_is_tried_from_its_second_run_on():
-    assert tried_runs(Speculation(), 4, has_committed=True) == [1, 2, 3]
+    assert tried_runs(Speculation(), 4, has_succeeded=True) == [1, 2, 3]
 
 
 def test_failures_double_the_pause_up_to_a_bound_and_a_success_ends_it():
     speculation = Speculation()
-    assert tried_runs(speculation, 255, has_committed=False) == [1, 3, 7, 15, 31, 63, 127, 191]
-    assert tried_runs(speculation, 3, has_committed=True) == [0, 1, 2]
+    assert tried_runs(speculation, 255, has_succeeded=False) == [1, 3, 7, 15, 31, 63, 127, 191]
+    assert tried_runs(speculation, 3, has_succeeded=True) == [0, 1, 2]
 
 
 def test_a_text_whose_last_run_was_large_is_not_tried():

@@ -13,7 +13,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import partition_of
-from cluster_core.coordinator.statements.execution import transactions
+from cluster_core.coordinator.statements.execution import history
 from cluster_core.coordinator.statements.reads import read_tracker
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.statements import Effects
@@ -95,8 +95,8 @@ async def test_a_cid_observed_by_the_statement_is_stable(cluster: KotobaCluster)
     (((cid,),)) = await rows(cluster, "CREATE (a) SET a.own = elementId(a) RETURN a.own")
     (stored,) = (await cluster.execute_query(Get(cids=(parse_cid(cid),)))).rows
     assert stored.properties == {"own": cid}  # type: ignore[union-attr]
-    history = await cluster.execute_query(History(digest=parse_cid(cid)))
-    assert (len(history.rows), history.bound) == (1, "history"), "as if the first were collected"
+    versions = await cluster.execute_query(History(digest=parse_cid(cid)))
+    assert (len(versions.rows), versions.bound) == (1, "history"), "as if the first were collected"
 
 
 async def test_a_constraint_is_enforced_once_created(cluster: KotobaCluster) -> None:
@@ -245,7 +245,7 @@ async def test_only_writes_that_affect_the_read_set_conflict(
     harmless: str,
     harmful: str,
 ) -> None:
-    monkeypatch.setattr(transactions, "REPLAYED_BYTES_MAX", 0)
+    monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
     await rows(cluster, "CREATE (:A {n: 1})")
     first, second = cluster.begin_cypher(), cluster.begin_cypher()
     for one in (first, second):

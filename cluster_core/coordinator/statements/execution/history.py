@@ -1,0 +1,55 @@
+"""Statement history of an explicit transaction, for replaying it on a new snapshot.
+
+If every statement returns the same result as before, the client would have sent the same
+statements, so the replay may take the place of the original.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.coordinator.statements.activity.registry import Statement
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.retry import conflict, run_once
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.results import encode_observed
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.errors import RequestError
+from cluster_core.graph.model.values import encode_message
+
+__all__ = ["History"]
+
+REPLAYED_BYTES_MAX: Final = 256 << 10
+"""Limit on the statements, parameters and results that are kept for a replay."""
+
+
+class History:
+    """The statements of one transaction, each with its encoded result."""
+
+    def __init__(self) -> None:
+        self._statements: list[tuple[Statement, bytes]] = []
+        self._size_bytes = 0
+
+    def keep(self, statement: Statement, result: CypherResult) -> bool:
+        """Add a statement. Return False if the history has become too large to replay."""
+        if statement.program.access == "schema":
+            return True
+        if (answer := encode_observed(result)) is None:
+            return False
+        self._size_bytes += len(
+            encode_message([statement.text, dict(statement.parameters), answer])
+        )
+        self._statements.append((statement, answer))
+        return self._size_bytes <= REPLAYED_BYTES_MAX
+
+    async def replay(self, context: StatementContext, store: SnapshotStore) -> None:
+        """Run the statements on the new ``store``. Raises Conflict if any result differs."""
+        store.activity = None  # TERMINATE must not run twice
+        for statement, answer in self._statements:
+            store.snapshot_reader.begin(store.snapshot_reader.deadline)
+            try:
+                result = await run_once(context, statement, store)
+            except RequestError:
+                raise conflict() from None
+            if encode_observed(result) != answer:
+                raise conflict()

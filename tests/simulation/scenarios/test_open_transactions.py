@@ -1,0 +1,118 @@
+"""Tests of explicit transactions that start on a closed snapshot, or queue for an entity."""
+
+import asyncio
+
+import pytest
+
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.replication.writer_queue import LEASE_S
+from tests.simulation.harness.world import play
+from tests.simulation.schedules import open_transactions
+from tests.simulation.schedules.open_transactions import COPY, INCREMENT, READ, Session, prepared
+from tests.simulation.schedules.steps import hand_over, leading, read
+
+pytestmark = pytest.mark.simulation
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", open_transactions.__all__)
+def test_a_statement_responds_with_current_rows(name):
+    play(1, getattr(open_transactions, name))
+
+
+def test_a_repeated_write_takes_a_strong_snapshot_only_for_a_second_statement(monkeypatch):
+    snapshot, taken = Reads.snapshot, []
+    monkeypatch.setattr(Reads, "snapshot", lambda *given: taken.append(1) or snapshot(*given))
+
+    async def scenario(world):
+        _, ((node, own), (_, x), _) = await prepared(world)
+        taken.clear()
+        session = Session(node)
+        await session.run(COPY, x=x, own=own)
+        assert not taken
+        await session.run(READ, x=x)
+        await session.commit()
+        assert len(taken) == 1
+
+    play(1, scenario)
+
+
+def test_a_random_result_of_the_first_statement_causes_no_conflict():
+    text = "MATCH (x) WHERE elementId(x) = $x SET x.n = rand() RETURN x.n"
+
+    async def scenario(world):
+        _, led = await prepared(world)
+        for _, x in led:
+            session = Session(world.nodes[0])
+            first = await session.run(text, x=x)
+            assert await session.run(READ, x=x) == first
+            await session.commit()
+            assert [await read(world.nodes[1], x)] == first
+
+    play(1, scenario)
+
+
+async def wait_of(world, node, x, then):
+    """Return how long an increment waits if ``then`` happens 10 ms after it has started."""
+    began, session = world.loop.time(), Session(node)
+    running = asyncio.ensure_future(session.run(INCREMENT, x=x))
+    await asyncio.sleep(0.01)
+    await then()
+    await running
+    waited = world.loop.time() - began
+    await session.commit()
+    return waited
+
+
+@pytest.mark.parametrize("end", ["commit", "rollback", "transfer"])
+def test_a_waiter_goes_on_as_soon_as_the_lock_has_ended(end):
+    async def scenario(world):
+        _, ((node, _), (other, x), (third, _)) = await prepared(world)
+        holder = Session(node)
+        await holder.run(INCREMENT, x=x)
+
+        async def transfer():
+            for group in range(1, world.config.partition_count + 1):
+                if leading(world, group)[0] is other:
+                    await hand_over(world, group, node)
+
+        ends = {"commit": holder.commit, "rollback": holder.rollback, "transfer": transfer}
+        assert await wait_of(world, third, x, ends[end]) < LEASE_S / 2
+        assert await read(node, x) == [2 if end == "commit" else 1]
+
+    play(1, scenario)
+
+
+def test_readers_and_statements_that_change_nothing_do_not_wait():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        await Session(node).run(INCREMENT, x=x)
+        began = world.loop.time()
+        assert await Session(other).run(READ, x=x) == [[0]]
+        await Session(other).run("MATCH (x) WHERE elementId(x) = $x SET x.n = 0", x=x)
+        assert world.loop.time() - began < LEASE_S / 2
+
+    play(1, scenario)
+
+
+def test_writers_of_two_vertices_in_either_order_neither_conflict_nor_deadlock():
+    text = """MATCH (x), (y) WHERE elementId(x) = $x AND elementId(y) = $y
+        SET x.n = x.n + 1, y.n = y.n + 1 RETURN x.n"""
+
+    async def scenario(world):
+        _, ((_, a), (_, b), _) = await prepared(world)
+
+        async def count(node, x, y):
+            slowest = 0.0
+            for _ in range(4):
+                began, session = world.loop.time(), Session(node)
+                await session.run(text, x=x, y=y)
+                await session.commit()
+                slowest = max(slowest, world.loop.time() - began)
+            return slowest
+
+        clients = [count(node, *pair) for node in world.nodes for pair in [(a, b), (b, a)]]
+        assert max(await asyncio.gather(*clients)) < LEASE_S
+        assert await read(world.nodes[0], a, b) == [24, 24]
+
+    play(1, scenario)
