@@ -151,7 +151,7 @@ class ReplicationConfig:
     more is refused as overloaded.
     """
     transaction_horizon_ms: int = 600_000
-    """Older transactions may not prepare or stage, so records of refusals can be discarded."""
+    """Older transactions may not prepare or commit, so records of refusals can be discarded."""
     clock_ceiling_ahead_ms: int = 3_000
     """The clock's ceiling is persisted this far ahead, so that it seldom costs a sync."""
     clock_offset_ms_max: int = 500

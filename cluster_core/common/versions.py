@@ -13,6 +13,9 @@ from cluster_core.errors import InvalidRequest
 VALIDATION_ROUNDS: Final = 9
 """Leaders validate read sets without a log entry, and queue the writers of an entity."""
 
+SINGLE_PREPARE_RESPONSE: Final = 9
+"""A participant responds to a prepare only once, when its intents are applied."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

@@ -80,6 +80,10 @@ class Evaluation:
         self.segments = SegmentIndex()
         self.held: dict[bytes, tuple[Intent, ReadSetMatcher]] = {}
         """The undecided intents that have a read set, by transaction."""
+        self.finished: dict[bytes, float] = {}
+        """The keys of transaction records whose intents are all resolved, and since when. The next
+        entry deletes them.
+        """
         self.read_floor = 0
         """The index promised to a snapshot read. Later strong reads must have applied it."""
         self.awaited = False
@@ -536,6 +540,20 @@ class Draft:
         self._prepared.append(intent.transaction)
         self._evaluation._take(intent)
 
+    def commit(self, intent: Intent, commit: Timestamp) -> None:
+        """Write what ``intent`` holds at ``commit``, without ever storing the intent."""
+        self.write_all(sorted(intent.writes, key=_key_of), commit)
+        for key, value in intent.pointers:
+            self.put(key, value)
+        for name, description in intent.changes:
+            self.change(name, description, commit)
+
+    def delete_finished(self) -> None:
+        """Delete the transaction records that are no longer needed."""
+        for key in self._evaluation.finished:
+            self.delete(key)
+        self._evaluation.finished.clear()
+
     def resolve(self, intent: Intent, commit: Timestamp) -> None:
         """Commit an intent as versions at ``commit``, or abort it if that is 0."""
         assert not commit or commit >= intent.prepared
@@ -568,6 +586,9 @@ class Draft:
         self._horizon = horizon
 
     def encode(self) -> bytes:
+        """Complete the command, which must then be proposed."""
+        if self._evaluation.finished:
+            self.delete_finished()
         return encode_command(
             Command(
                 self.timestamp,

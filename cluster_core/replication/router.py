@@ -137,8 +137,13 @@ class Router:
         self, groups: Sequence[GroupId], deadline: float
     ) -> dict[GroupId, NodeId | None]:
         """Find the leaders of ``groups`` concurrently; None for any not found by ``deadline``."""
-        found = await asyncio.gather(*(self._leader_or_none(group, deadline) for group in groups))
-        return dict(zip(groups, found, strict=True))
+        if self.host.is_closed:
+            return dict.fromkeys(groups)
+        leaders = {group: self.ready_leader(group) for group in groups}
+        if unknown := [group for group, node in leaders.items() if node is None]:
+            found = await asyncio.gather(*(self._leader_or_none(one, deadline) for one in unknown))
+            leaders.update(zip(unknown, found, strict=True))
+        return leaders
 
     async def _leader_or_none(self, group: GroupId, deadline: float) -> NodeId | None:
         try:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Sequence
 from typing import Any, Final, Generic, TypeVar
 
-__all__ = ["Waiters", "ignore_outcome"]
+__all__ = ["Waiters", "concurrently", "ignore_outcome"]
 
 PRUNE_MIN: Final = 64
 
@@ -57,6 +58,13 @@ class Waiters(Generic[_Told]):
         for _, future in waiting:
             if not future.done():
                 future.set_exception(error)
+
+
+async def concurrently(work: Sequence[Awaitable[_Told]]) -> list[_Told]:
+    """Like ``asyncio.gather``, but a single awaitable runs in the caller's task."""
+    if len(work) == 1:
+        return [await work[0]]
+    return await asyncio.gather(*work) if work else []
 
 
 def ignore_outcome(future: asyncio.Future[Any]) -> None:

@@ -788,7 +788,6 @@ class Server:
         await self.reads.close()
         self.validation.close()
         await self._resolver.close()
-        await self.participant.close()
         await self.host.stop()
         await self.rpc.close()
 

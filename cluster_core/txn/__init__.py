@@ -1,4 +1,4 @@
-"""Distributed transactions: two-phase commit with parallel commits, over Raft groups.
+"""Distributed transactions: two-phase commit over Raft groups.
 
 **Execution.** A write runs at the leader of its *home* partition (``executor.py`` for single
 operations, ``atomic.py`` for multi-operation transactions and statements). If it touches only that
@@ -6,13 +6,11 @@ partition, it is one Raft log entry and needs no commit protocol. Transactions a
 their operations are known before the first lock is taken.
 
 **Two-phase commit** (``two_phase_commit.py``). The home's leader is the coordinator. Each other
-participant evaluates its parts and proposes a *write intent*, which holds their locks and
-provisional writes (``participant.py``). Without waiting for these to replicate, the coordinator
-picks the commit timestamp and proposes its own intent with a STAGING *transaction record*
-(``records.py``). Once all those entries are applied, the transaction is implicitly committed and
-the client gets its response, after one round of consensus. This is CockroachDB's *parallel
-commits*. In the background the record becomes COMMITTED, *intent resolution* turns the intents into
-MVCC versions, and the record is deleted (``resolution.py``).
+participant evaluates its parts and logs a *write intent*, which holds their locks and provisional
+writes (``participant.py``). Once all those are applied, the home commits: one entry holds its own
+versions and a COMMITTED *transaction record* (``records.py``). The client then gets its response.
+In the background, *intent resolution* turns the intents into MVCC versions, and the record is
+deleted (``resolution.py``).
 
 **Concurrency control.** Locks are held until their intent is resolved. *Wait-die* prevents
 deadlock: an older transaction waits briefly for a younger one, and a younger one aborts and retries
@@ -21,8 +19,7 @@ may always wait. Statements read a snapshot without locks and are made serializa
 *read-set validation* at commit (``read_validation.py``).
 
 **Recovery** (``recovery.py``, driven by ``sweep.py``). If a coordinator falls silent, the home's
-current leader decides from the record. A missing record means abort. A STAGING record means commit
-if every participant has prepared; one that has not first logs a refusal, so that it never can.
+current leader decides from the record. A missing record means abort.
 
 **Exactly-once retries.** An *idempotency record* is logged with the write that it describes, and a
 retry returns the stored response (``idempotency.py``).

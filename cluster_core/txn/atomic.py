@@ -36,6 +36,7 @@ from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.waiters import concurrently
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.edge_claims import EdgeClaims
@@ -183,7 +184,7 @@ class AtomicExecutor:
         self, looks: list[StateRequest], deadline: float
     ) -> dict[GroupId, FetchedState]:
         """Fetch the state that decomposition needs from the leaders of these groups."""
-        found = await asyncio.gather(*(self._look_at(want, deadline) for want in looks))
+        found = await concurrently([self._look_at(want, deadline) for want in looks])
         return {want.group: shown for want, shown in zip(looks, found, strict=True)}
 
     async def _look_at(self, want: StateRequest, deadline: float) -> FetchedState:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
 
 import msgspec
 
@@ -12,7 +11,7 @@ from cluster_core.errors import Conflict, KotobaError, NoLeader, Outdated, Reque
 from cluster_core.graph.evaluation.parts import Answer, Part
 from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.txn.items import result_of
-from cluster_core.txn.records import RecordState, TransactionRecord, encode_transaction
+from cluster_core.txn.records import PrepareItem, RecordState, TransactionRecord
 
 __all__ = ["Request", "Transaction"]
 
@@ -58,7 +57,6 @@ class Transaction:
     __slots__ = (
         "again",
         "answers",
-        "applied",
         "begin",
         "commit",
         "error",
@@ -84,8 +82,6 @@ class Transaction:
         self.answers: dict[int, Answer] = {}
         """Results by operation index."""
         self.commit: Timestamp = 0
-        self.applied: list[asyncio.Future[Any]] = []
-        """Each future completes when a participant's prepare is applied."""
         self.holding: set[GroupId] = set()
         """Participants that were asked to prepare, and may hold an intent now or later."""
         self.refused: set[int] = set()
@@ -95,7 +91,7 @@ class Transaction:
         self.result: TransactionResult | None = None
         self.error: KotobaError | None = None
         self.finishing: asyncio.Task[None] | None = None
-        """Post-commit work that the response waits for."""
+        """Background work that the response waits for."""
 
     @property
     def open(self) -> bool:
@@ -113,6 +109,13 @@ class Transaction:
         """Have the home's parts prepared and resolved like those of any other group."""
         if self.own.parts:
             self.remote[self.home], self.own = self.own, _Share()
+
+    def item_for(self, group: GroupId) -> PrepareItem:
+        share, request = self.remote[group], self.request
+        operations = share.operations if request.indexed else []
+        return PrepareItem(
+            self.id, self.begin, self.home, group, share.parts, operations, request.bundle
+        )
 
     def refuse(self, group: GroupId, error: KotobaError) -> None:
         """Record that ``group`` failed its prepare with ``error``.
@@ -157,17 +160,11 @@ class Transaction:
             results.append(result_of(answer, partition, self.commit))
         return TransactionResult(results, self.commit)
 
-    def record(self, state: RecordState) -> bytes:
-        participants = sorted(self.remote)
-        return encode_transaction(
-            TransactionRecord(
-                state,
-                self.begin,
-                self.commit,
-                participants,
-                self.request.dedupe,
-                self.request.detach,
-            )
+    def record(self) -> TransactionRecord:
+        """Return the COMMITTED record, which lists the groups that hold an intent."""
+        groups, detach = sorted(self.holding), self.request.detach
+        return TransactionRecord(
+            RecordState.COMMITTED, self.begin, self.commit, groups, b"", detach
         )
 
 

@@ -5,8 +5,8 @@ vertex EXCLUSIVE (``HoldEdges``), which covers all its edges there: nothing that
 them can prepare, and a read that meets one waits. From the prepare on, the vertex's adjacency in
 its home partition lists exactly the edges to delete.
 
-The vertex is deleted only once the record is COMMITTED. The rest of the home's intent then locks
-the edges there as well, and the home's leader walks the adjacency page by page:
+The vertex is deleted in the entry that holds the COMMITTED record. The rest of the home's intent
+then locks the edges there as well, and the home's leader walks the adjacency page by page:
 
 1. The remote halves of the page's edges are deleted at the commit timestamp.
 2. Once that is applied, the local halves are deleted. The adjacency thus lists the remaining work,

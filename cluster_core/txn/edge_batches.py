@@ -1,6 +1,6 @@
 """Batched edge creation: commits the new edges of a batch in *bundles*, one transaction each.
 
-By itself, a cross-partition edge costs a transaction record, two intents and their resolution. A
+By itself, a cross-partition edge costs a transaction record, an intent and its resolution. A
 bundle has one record, and one intent per partition. The server that received the batch coordinates
 it from a partition that it leads.
 
@@ -43,7 +43,7 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 __all__ = ["Bundled", "Bundles"]
 
 EDGES_MIN: Final = 8
-"""A smaller bundle saves less than its extra round of consensus costs."""
+"""A smaller bundle saves too few log entries to risk a second attempt."""
 
 EDGES_MAX: Final = 5_000
 """If all have the same source, its partition evaluates them in one turn of about 50 ms."""
@@ -169,7 +169,7 @@ class Bundles:
             transaction = self._begin(edges)
             if transaction is None:
                 break
-            await self._transactions.run_bundle(transaction, deadline)
+            await self._transactions.run([transaction], deadline)
             if not transaction.refused:
                 _note(transaction, edges, done)
                 return transaction.open

@@ -2,7 +2,7 @@
 
 A request's record is stored in the partition that its Idempotency-Key selects, whatever the request
 does, so a different request under the same key is detected. The record is in the same log entry as
-its write, and is deleted if the transaction aborts. Errors are recorded too; otherwise a delayed
+its write, or as its transaction's commit. Errors are recorded too; otherwise a delayed
 attempt could still perform a write that the client was told had failed. The sweep deletes records
 after ``dedupe_retention_ms``.
 
@@ -52,8 +52,8 @@ __all__ = [
 class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True):
     """The original response to a request: the results of its operations and their timestamp.
 
-    ``transaction`` is set if the outcome may still be undecided. ``refusal`` holds the fields of an
-    error response, and ``answer`` the response of a statement.
+    ``transaction`` names a staged transaction, which may still abort. ``refusal`` holds the fields
+    of an error response, and ``answer`` the response of a statement.
     """
 
     fingerprint: bytes

@@ -1,27 +1,26 @@
 """Two-phase commit participant: prepares write intents and resolves them after the decision.
 
 Everything here runs at the leader of the participating group and goes through its log. Prepare is
-idempotent. A logged refusal makes every later prepare of that transaction fail, which lets recovery
-abort it safely (``records.py``). Lock conflicts are settled by wait-die.
+idempotent. A logged refusal makes every later prepare of an aborted transaction fail. Lock
+conflicts are settled by wait-die.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NoReturn
+from typing import Final, NoReturn, TypeVar
 
 import msgspec
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
-from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
+from cluster_core.errors import Conflict, InternalError, KotobaError, NoLeader, RetryError
 from cluster_core.graph.evaluation.decompose_transaction import FetchedState, StateRequest, show
 from cluster_core.graph.evaluation.evaluate_bundle import evaluate_independent, locks_of_bundle
 from cluster_core.graph.evaluation.evaluate_transaction import (
@@ -46,7 +45,7 @@ from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.segments import is_complete, is_segment, outcome_key, transaction_of
-from cluster_core.replication.waiters import ignore_outcome
+from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.read_validation import (
     conflicting_reader,
@@ -75,6 +74,7 @@ __all__ = [
     "begin_floor",
     "find_leaders",
     "make_intent",
+    "unblocked",
     "wait_or_die_for",
 ]
 
@@ -96,6 +96,8 @@ RESOLUTIONS_IN_FLIGHT: Final = 2
 
 FIND_LEADER_S: Final = 0.5
 """Maximum wait for a participant's leader before the whole transaction is retried."""
+
+_Blocked = TypeVar("_Blocked")
 
 _encode = encode_message
 _decode_prepare = message_decoder(PrepareRequest)
@@ -130,6 +132,17 @@ async def find_leaders(
     """Find the leaders of ``groups`` concurrently. A group maps to None if none is found soon."""
     soon = min(deadline, within(FIND_LEADER_S))
     return await router.leaders(sorted(groups), soon)
+
+
+async def unblocked(
+    blocked: dict[_Blocked, asyncio.Future[None]], deadline: float
+) -> list[_Blocked]:
+    """Wait briefly for the release of locks, and return the keys whose lock was released."""
+    patience_s = max(0.0, min(LOCK_WAIT_S, deadline - asyncio.get_running_loop().time()))
+    released, held = await asyncio.wait(blocked.values(), timeout=patience_s)
+    for future in held:
+        future.cancel()
+    return [key for key, future in blocked.items() if future in released and not future.exception()]
 
 
 def begin_floor(evaluation: Evaluation) -> Timestamp:
@@ -273,7 +286,8 @@ class _Round:
     """Progress of one prepare request: responses, unapplied proposals and lock waits."""
 
     answers: list[Prepared | None]
-    applied: list[Awaitable[object]] = field(default_factory=list)
+    proposed: list[tuple[asyncio.Future[Timestamp], list[int]]] = field(default_factory=list)
+    """Each log entry, and the positions of the items that it prepares."""
     waiting: dict[int, asyncio.Future[None]] = field(default_factory=dict)
 
 
@@ -284,38 +298,34 @@ class Participant:
         self._router = router
         self._clock = clock
         self._config = config
-        self._tasks: set[asyncio.Task[None]] = set()
         self._resolving = asyncio.Semaphore(RESOLUTIONS_IN_FLIGHT)
         router.rpc.handle("txn.prepare", self._serve_prepare)
         router.rpc.handle("txn.resolve", self._serve_resolve)
         router.rpc.serve(CHECK, self._serve_check)
         router.rpc.serve(SHOW, self._serve_show)
 
-    async def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-
     # Prepare.
 
-    async def prepare(
-        self, items: Sequence[PrepareItem], deadline: float
-    ) -> tuple[list[Prepared], list[Awaitable[object]]]:
-        """Propose the intents of ``items``, and return the responses and a list of awaitables.
-
-        The awaitables complete when the intents are applied, and fail if that is uncertain or did
-        not happen.
-        """
+    async def prepare(self, items: Sequence[PrepareItem], deadline: float) -> list[Prepared]:
+        """Log the intents of ``items``. A response without an error means that one is applied."""
         round_ = _Round(answers=[None] * len(items))
         try:
             await self._prepare_all(items, round_, deadline)
-        except asyncio.CancelledError:
-            for abandoned in round_.applied:
-                ignore_outcome(asyncio.ensure_future(abandoned))
-            raise
+            await self._until_applied(round_)
+        finally:
+            for proposal, _ in round_.proposed:
+                proposal.cancel()
         answers = [answer for answer in round_.answers if answer is not None]
         assert len(answers) == len(items)
-        return answers, round_.applied
+        return answers
+
+    async def _until_applied(self, round_: _Round) -> None:
+        for proposal, positions in round_.proposed:
+            try:
+                await proposal
+            except KotobaError as error:  # whatever the outcome, the coordinator aborts and retries
+                for position in positions:
+                    round_.answers[position] = Prepared(0, NoLeader(error.detail).fields())
 
     async def _prepare_all(
         self, items: Sequence[PrepareItem], round_: _Round, deadline: float
@@ -340,6 +350,7 @@ class Participant:
         round_: _Round,
         deadline: float,
     ) -> None:
+        prepared: list[int] = []
         failed: dict[int, KotobaError] = {}
         try:
             replica, evaluation = self._router.leading(group)
@@ -349,6 +360,7 @@ class Participant:
                     round_.answers[position] = self.prepare_item(
                         replica, evaluation, draft, items[position]
                     )
+                    prepared.append(position)
                 except LocksHeld as held:
                     round_.waiting[position] = evaluation.locks.released(held.entity)
                 except PartsRefused as refused:
@@ -359,10 +371,8 @@ class Participant:
                 except KotobaError as error:
                     failed[position] = error
             if draft:
-                round_.applied.append(replica.propose(draft, deadline))
-            else:
-                round_.applied.append(confirm(replica))
-            if failed:
+                round_.proposed.append((replica.propose(draft, deadline), prepared))
+            if failed or (prepared and not draft):  # a repeated prepare may still be in flight
                 await confirm(replica)
         except RetryError as error:
             # This leader may have been deposed, so even the errors that evaluation reported
@@ -408,37 +418,16 @@ class Participant:
         if not round_.waiting:
             return []
         waiting, round_.waiting = round_.waiting, {}
-        remaining = deadline - asyncio.get_running_loop().time()
-        patience = max(0.0, min(LOCK_WAIT_S, remaining))
-        await asyncio.wait(list(waiting.values()), timeout=patience)
-        again = []
-        for position, future in waiting.items():
-            if future.done() and future.exception() is None:
-                again.append(position)
-                continue
-            future.cancel()
-            error = Conflict("another transaction holds a conflicting lock; try again")
+        error = Conflict("another transaction holds a conflicting lock; try again")
+        for position in waiting:
             round_.answers[position] = Prepared(0, error.fields())
-        return again
+        return await unblocked(waiting, deadline)
 
     async def _serve_prepare(self, peer: NodeId, body: bytes) -> bytes:
         request = _decode_prepare(body)
-        deadline = in_ms(request.timeout_ms)
-        answers, applied = await self.prepare(request.items, deadline)
-        spawn(self._notify(peer, request.notify, applied), self._tasks)
+        answers = await self.prepare(request.items, in_ms(request.timeout_ms))
+        self._router.rpc.reply(peer, request.notify, b"")
         return _encode(answers)
-
-    async def _notify(
-        self, peer: NodeId, request_id: int, applied: list[Awaitable[object]]
-    ) -> None:
-        outcomes = await asyncio.gather(*applied, return_exceptions=True)
-        for outcome in outcomes:
-            if isinstance(outcome, KotobaError):
-                self._router.rpc.reply_error(peer, request_id, outcome)
-                return
-            if isinstance(outcome, BaseException):
-                raise outcome
-        self._router.rpc.reply(peer, request_id, b"")
 
     # Resolve.
 
@@ -460,19 +449,18 @@ class Participant:
         by_group: dict[GroupId, list[tuple[bytes, Timestamp, Timestamp]]] = {}
         for group, transaction, begin, commit in items:
             by_group.setdefault(group, []).append((transaction, begin, commit))
-        outcomes = await asyncio.gather(
-            *(resolve(group, decided, deadline) for group, decided in by_group.items()),
-            return_exceptions=True,
-        )
         unresolved: set[GroupId] = set()
-        for group, outcome in zip(by_group, outcomes, strict=True):
-            if isinstance(outcome, KotobaError):
+
+        async def resolve_in(group: GroupId) -> None:
+            try:
+                await resolve(group, by_group[group], deadline)
+            except KotobaError as error:
                 log.debug(
-                    "resolving intents in group %d failed, will retry: %s", group, outcome.detail
+                    "resolving intents in group %d failed, will retry: %s", group, error.detail
                 )
                 unresolved.add(group)
-            elif outcome is not None:
-                raise outcome
+
+        await concurrently([resolve_in(group) for group in by_group])
         return unresolved
 
     async def _resolve_group(
@@ -567,7 +555,7 @@ class Participant:
     async def _serve_show(self, peer: NodeId, want: StateRequest) -> FetchedState:
         return self.show(want)
 
-    # Recovery.
+    # Recovery of staged transactions.
 
     async def check(self, request: CheckRequest, deadline: float) -> bool:
         """Return True if the transaction is prepared here at or below ``commit``.

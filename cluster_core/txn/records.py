@@ -3,18 +3,15 @@
 A record is stored under the transaction's id in its *home* partition. Every state change is a
 command in the home's log, conditional on the record's current state::
 
-    (missing) ──staging, by the coordinator──▶ STAGING ──all prepared──▶ COMMITTED ──▶ (deleted)
-        │                                         │
-        └──recovery──▶ ABORTED ◀──a participant refused──┘
+    (missing) ──the coordinator, once all prepares are applied──▶ COMMITTED ──▶ (deleted)
+        │
+        └──recovery──▶ ABORTED
 
-A STAGING transaction whose participants have all prepared at or below its commit timestamp is
-*implicitly committed*, as in CockroachDB's parallel commits. The client gets its response then, and
-the record becomes COMMITTED later. For this reason a participant's intent may be resolved only
-after the record is COMMITTED, and recovery makes a participant log a durable refusal before it
-aborts a staged record.
-
-A large transaction skips STAGING. Its record is created as COMMITTED once all its segments are
-applied (``segmented_prepare.py``).
+Servers that predate cluster version 9 use *parallel commits*: they create the record as STAGING,
+together with an intent in the home, before the prepares are applied. Such a transaction is
+committed if all its participants have prepared at or below its commit timestamp. Its record may be
+in a store or come from such a server during an upgrade, so recovery still decides it
+(``recovery.py``).
 """
 
 from __future__ import annotations
@@ -52,10 +49,10 @@ class RecordState(IntEnum):
 class TransactionRecord(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The durable state of a distributed transaction.
 
-    ``commit`` is 0 if ABORTED. ``participants`` are the groups other than the home. ``dedupe``
-    names the idempotency record, which an abort deletes. ``detach`` is a vertex whose edges are
-    deleted in chunks between COMMITTED and intent resolution. A segmented transaction may have the
-    home among its participants, and the concatenated ids of several vertices in ``detach``.
+    ``commit`` is 0 if ABORTED. ``participants`` are the groups with intents; an older server leaves
+    out the home. ``dedupe`` names the idempotency record of a staged transaction, which an abort
+    deletes. ``detach`` holds the concatenated ids of the vertices whose edges are deleted in chunks
+    between COMMITTED and intent resolution.
     """
 
     state: RecordState
@@ -95,8 +92,9 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
 class PrepareRequest(msgspec.Struct, array_like=True, frozen=True):
     """The prepares for one server.
 
-    The response reports what was proposed. A second response, to ``notify``, reports that all of it
-    is applied.
+    The response comes once they are applied. An older server responds as soon as they are proposed,
+    and reports that they are applied in a second, empty response to the request id ``notify``. So
+    below cluster version 9 every server expects and sends both. From then on ``notify`` is 0.
     """
 
     items: list[PrepareItem]

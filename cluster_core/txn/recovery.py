@@ -2,11 +2,11 @@
 
 The home's leader decides a transaction from its record (``records.py`` has the states):
 
-- No record: it was never staged. An ABORTED record is written so that it never can be.
-- STAGING: it commits if every participant is prepared at or below the commit timestamp. A
-  participant that is not first logs a durable refusal, and only then does the record become
-  ABORTED.
+- No record: it has not committed. An ABORTED record is written so that it never can.
 - COMMITTED or ABORTED: it is already decided.
+- STAGING, from an older server: it commits if every participant is prepared at or below the commit
+  timestamp. A participant that is not first logs a durable refusal, and only then does the record
+  become ABORTED.
 
 Every step is a log entry that is conditional on the state at proposal time. Concurrent deciders,
 including the coordinator itself, therefore reach the same decision.
@@ -36,6 +36,7 @@ from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.segments import is_segment, transaction_of
+from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import forget
 from cluster_core.txn.participant import CHECK, Participant, begin_floor, find_leaders
@@ -115,16 +116,14 @@ class Recovery:
         """Mark ``transactions`` as coordinated here, so that recovery waits before deciding
         them.
         """
-        loop = asyncio.get_running_loop()
-        for transaction in transactions:
-            self._coordinated[transaction] = loop.create_future()
+        done = asyncio.get_running_loop().create_future()
+        self._coordinated.update(dict.fromkeys(transactions, done))
         try:
             yield
         finally:
             for transaction in transactions:
-                done = self._coordinated.pop(transaction)
-                if not done.done():
-                    done.set_result(None)
+                del self._coordinated[transaction]
+            done.set_result(None)
 
     # Deciding.
 
@@ -158,29 +157,9 @@ class Recovery:
         if coordinator is not None:
             silence_s = self._config.replication.coordinator_silence_ms / 1000
             await asyncio.wait([coordinator], timeout=silence_s)
-        return await self.decide_now(home, transaction, begin, deadline)
-
-    async def decide_now(
-        self,
-        home: GroupId,
-        transaction: bytes,
-        begin: Timestamp,
-        deadline: float,
-        *,
-        staged: Timestamp = 0,
-    ) -> Timestamp:
-        """Decide a transaction whose home is led here, without waiting for its coordinator.
-
-        ``staged`` is the commit timestamp if the transaction is known to be durably staged. A
-        missing record then means committed, resolved and deleted, since an aborted one would still
-        exist.
-        """
         while True:
             replica, evaluation = self._router.leading(home)
             value = evaluation.plain(keys.record(home, transaction))
-            if value is None and staged:
-                await confirm(replica)
-                return staged
             if value is None:
                 return await self._abort_missing(replica, evaluation, transaction, begin, deadline)
             record = decode_transaction(value)
@@ -198,7 +177,7 @@ class Recovery:
         begin: Timestamp,
         deadline: float,
     ) -> Timestamp:
-        """Abort a transaction that has no record, and ensure that it can never be staged."""
+        """Abort a transaction that has no record, and ensure that it can never commit."""
         if begin <= begin_floor(evaluation):
             await confirm(replica)
             return 0
@@ -362,32 +341,43 @@ class Recovery:
             )
 
     async def recover_records(self, replica: Replica, old: Timestamp) -> None:
-        """Recover the records of a led group that began by ``old`` and have no active
-        coordinator.
+        """Recover the records of a led group that began by ``old``, are not finished and have no
+        active coordinator.
         """
         committed: list[Committed] = []
         staged: list[tuple[bytes, TransactionRecord]] = []
-        prefix = len(keys.table_prefix(replica.group, keys.RECORD))
+        home, finished = replica.group, self._router.leading(replica.group)[1].finished
+        prefix = len(keys.table_prefix(home, keys.RECORD))
         async with aclosing(walk_records(replica)) as records:
             async for key, value in records:
                 transaction, record = key[prefix:], decode_transaction(value)
-                if record.begin > old or self._is_active(transaction):
+                if record.begin > old or key in finished or self._is_active(transaction):
                     continue
                 if record.state is RecordState.STAGING:
                     if len(staged) < RECOVER_MAX:
                         staged.append((transaction, record))
                 elif record.state is RecordState.COMMITTED:
-                    found = (replica.group, transaction, value)
+                    groups = sorted({home, *record.participants})  # older servers omit the home
+                    found = (
+                        home,
+                        transaction,
+                        msgspec.structs.replace(record, participants=groups),
+                    )
                     if record.detach:
                         self._resolver.finish_alone(found)
                     else:
                         committed.append(found)
                 if len(committed) == FINISH_MAX:
-                    await self._resolver.finish(committed)
+                    await self._resolver.finish_and_delete(home, committed)
                     committed = []
-        await asyncio.gather(
-            self._resolver.finish(committed), self._recover_staged(replica, staged)
-        )
+        work = [self._resolver.finish_and_delete(home, committed)] if committed else []
+        await concurrently([*work, self._recover_staged(replica, staged)])
+
+    async def delete_finished(self, replica: Replica, idle_since: float) -> None:
+        """Delete the finished records of a led group, if one has waited since ``idle_since``."""
+        finished = self._router.leading(replica.group)[1].finished
+        if finished and next(iter(finished.values())) < idle_since:
+            await self._resolver.finish_and_delete(replica.group, [])
 
     async def _recover_staged(
         self, replica: Replica, staged: Sequence[tuple[bytes, TransactionRecord]]

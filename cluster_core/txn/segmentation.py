@@ -21,7 +21,7 @@ __all__ = ["needs_segments", "segmented", "segments_of"]
 READS_PER_PART: Final = 4
 """Validating this many reads takes about as long as evaluating one change."""
 
-# A transaction commits in one round of consensus up to these sizes, in segments.
+# A transaction is prepared in one round of consensus up to these sizes, counted in segments.
 PARTITION_SEGMENTS_MAX: Final = 3
 TOTAL_SEGMENTS_MAX: Final = 32
 TOTAL_BYTE_SEGMENTS_MAX: Final = 8

@@ -6,8 +6,7 @@ event-loop turn, one log entry and one intent, so none of them grows with the tr
 1. The read set is locked and validated in all partitions. From then on no other transaction can
    outdate it, however long the rest takes.
 2. The write sets are prepared. A partition gets its next segment once the previous one is applied.
-3. The coordinator writes the record as COMMITTED (``two_phase_commit.py``). There is no STAGING
-   state: without a record, recovery aborts the transaction.
+3. The coordinator writes the record as COMMITTED (``two_phase_commit.py``).
 
 Recovery leaves the segments alone while their coordinator is alive. A segment whose outcome is
 unknown is never sent again; the attempt is aborted instead.

@@ -21,6 +21,7 @@ from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
+from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_idempotency_record, owner_of, owners_refused
 from cluster_core.txn.participant import BEGIN_FLOOR, begin_floor
@@ -98,19 +99,20 @@ class Sweep:
             report_failure(log, "the sweep of group %d failed", replica.group)
 
     async def _recover(self, replica: Replica) -> None:
-        await asyncio.gather(
-            self._guarded(self._recover_intents, replica),
-            self._guarded(self._recover_records, replica),
-        )
+        steps = [self._recover_intents] if replica.intents else []
+        steps += [self._recover_records] if replica.records else []
+        await concurrently([self._guarded(step, replica) for step in steps])
 
     async def _recover_intents(self, replica: Replica) -> None:
-        silence_s = self._config.coordinator_silence_ms / 1000
-        silent_since = asyncio.get_running_loop().time() - silence_s
-        await self._recovery.recover_intents(replica, silent_since)
+        await self._recovery.recover_intents(replica, self._silent_since())
 
     async def _recover_records(self, replica: Replica) -> None:
         old = self._ago(self._config.coordinator_silence_ms)
         await self._recovery.recover_records(replica, old)
+        await self._recovery.delete_finished(replica, self._silent_since())
+
+    def _silent_since(self) -> float:
+        return within(-self._config.coordinator_silence_ms / 1000)
 
     def _ago(self, ms: int) -> Timestamp:
         return self._clock.latest - (ms << 16)

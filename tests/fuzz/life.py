@@ -25,8 +25,6 @@ from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, Delet
 from cluster_core.replication.relay import STABLE_S
 from cluster_core.scan.plan import Count
 from cluster_core.server.ready_servers import _READY
-from cluster_core.txn.resolution import IntentResolver
-from tests.held import hold_back
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
@@ -35,6 +33,7 @@ from tests.simulation.schedules.divergence import GROUP, a_changed_byte, damage
 from tests.simulation.schedules.feed import follow
 from tests.simulation.schedules.members import join
 from tests.simulation.schedules.open_transactions import rolled_back
+from tests.simulation.schedules.staging import stage_once
 from tests.simulation.schedules.standby import caught_up, come_to
 from tests.simulation.schedules.steps import (
     AT_HOME_S,
@@ -306,14 +305,12 @@ async def _move_replicas(world: World) -> None:
 
 
 async def _lose_a_coordinator(world: World, vertices: Sequence[Digest]) -> None:
-    """Crash a transaction coordinator, so that other servers must resolve its intents."""
-    with pytest.MonkeyPatch.context() as patch:
-        told = hold_back(patch, IntentResolver, "_finish")
-        home, _ = leading(world, group_of(partition_of(vertices[0], LIFE.partition_count)))
-        await write(home, *vertices)
-        await home.crash()
-        told.set()
-        await asyncio.sleep(3)
+    """Crash the coordinator of a staged transaction, so that other servers must decide it."""
+    home, _ = leading(world, group_of(partition_of(vertices[0], LIFE.partition_count)))
+    stage_once(home)
+    await write(home, *vertices)
+    await home.crash()
+    await asyncio.sleep(3)
     await settle(world)
 
 

@@ -28,7 +28,7 @@ a predecessor.
 2. *Any operation invoked after p sees everything up to T, and writes above T.* Every leader's clock
    is past T, and each of its read points covers its log as of its response
    (``Evaluation.read_floor``). That includes transactions: one that commits at or below T has all
-   its prepares and its staged record in those logs.
+   its prepares and its commit record in those logs.
 
 Suppose that a cycle of dependency and real-time edges passes through this snapshot R. It leaves R
 for an operation above T. From an operation above T or invoked after p, a dependency edge leads to

@@ -172,8 +172,8 @@ class BackupScanner:
     def _requests(self, table: bytes, position: bytes) -> Iterator[Found]:
         """Scan a table of idempotency records.
 
-        The backup's end is closed, so every transaction staged by then is decided, and the records
-        of aborted ones are gone.
+        The backup's end is closed, so every transaction prepared by then is decided, and the
+        records of aborted ones are gone.
         """
         prefix, batch = keys.table_prefix(self._group, table), b""
         after, upto = self._span.after or 0, self._span.upto

@@ -171,8 +171,6 @@ AWAITED_BY_THEIR_CREATOR = {
     "cluster_core/common/supervision.py": 2,
     "cluster_core/topology/membership/bootstrap.py": 1,
     "cluster_core/txn/executor.py": 3,
-    "cluster_core/txn/participant.py": 1,  # wraps proposals that a cancelled caller abandons
-    "cluster_core/txn/two_phase_commit.py": 1,
 }
 
 

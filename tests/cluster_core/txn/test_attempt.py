@@ -15,7 +15,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.evaluation.parts import Answer, DropVertex
 from cluster_core.txn.attempt import Request, Transaction
-from cluster_core.txn.records import RecordState, TransactionRecord, decode_transaction
+from cluster_core.txn.records import RecordState, TransactionRecord
 
 HOME, OTHER = 3, 9
 VERTEX = bytes(32)
@@ -92,11 +92,7 @@ def test_a_lost_response_counts_as_a_conflict() -> None:
         attempt().answer()
 
 
-def test_the_record_names_all_participants_but_the_home() -> None:
+def test_the_record_names_the_groups_that_hold_an_intent() -> None:
     one = attempt()
-    one.commit = 500
-    for partition in (OTHER, HOME, OTHER - 1):
-        one.add(0, partition, DropVertex(VERTEX))
-    assert decode_transaction(one.record(RecordState.STAGING)) == TransactionRecord(
-        RecordState.STAGING, 100, 500, [group_of(OTHER - 1), group_of(OTHER)]
-    )
+    one.commit, one.holding = 500, {9, 8}
+    assert one.record() == TransactionRecord(RecordState.COMMITTED, 100, 500, [8, 9])

@@ -23,6 +23,7 @@ from cluster_core.graph.requests.operations import (
 )
 from cluster_core.raft.messages import CONFIGURATION
 from cluster_core.replication.command import decode_command
+from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.intents import StoredIntent
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.plan import Count, FindNodes, Get, Traverse
@@ -133,11 +134,15 @@ async def test_only_edge_reads_wait_while_edges_are_deleted(
 
 
 async def nodes_once_deleted(cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch) -> int:
-    """How many are counted when the deletion of a hub is answered: certain, and not carried out."""
+    """Count the nodes after a hub's deletion was acknowledged with its tombstone still in the
+    home's intent, as an older coordinator leaves it.
+    """
     hub, _ = await hub_with(cluster, EDGES)
     assert await count(cluster, "edges") == EDGES  # so they are settled, and hold nothing
     go_on = hold_back(monkeypatch, IntentResolver, "_finish")
-    await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=5_000)
+    with monkeypatch.context() as older:
+        older.setattr(Draft, "resolve_writes", lambda *_: None)
+        await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=5_000)
     counting = asyncio.ensure_future(count(cluster, "nodes"))
     await asyncio.wait([counting], timeout=0.2)
     go_on.set()

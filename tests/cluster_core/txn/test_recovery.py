@@ -100,7 +100,7 @@ async def test_concurrent_recoveries_are_bounded_across_groups(
 async def test_a_leaderless_home_partition_does_not_block_other_recoveries(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    find_leader = Router.find_leader
+    find_leader, ready_leader = Router.find_leader, Router.ready_leader
     done: list[GroupId] = []
 
     async def find(self: Router, group: GroupId, deadline: float) -> NodeId:
@@ -112,6 +112,11 @@ async def test_a_leaderless_home_partition_does_not_block_other_recoveries(
         done.append(intent.record_group)
 
     monkeypatch.setattr(Router, "find_leader", find)
+    monkeypatch.setattr(
+        Router,
+        "ready_leader",
+        lambda self, group: None if group == STUCK else ready_leader(self, group),
+    )
     monkeypatch.setattr(Recovery, "_recover_intent", recover)
     replica = partitions(cluster)[0]
     mixed = [*intents(250, STUCK), *intents(1, 5)]

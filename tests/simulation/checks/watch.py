@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.common.hlc import COUNTER_BITS
 from cluster_core.common.types import GroupId
 from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.replication.log_store import LogStore
 from cluster_core.server.server import Server
 from cluster_core.topology.placement.table import GroupTable
+from cluster_core.txn.records import RecordState, decode_transaction
 from tests.simulation.checks.invariants.cache_coherence import CacheCoherence
 from tests.simulation.checks.invariants.clock_bounds import ClockBounds
 from tests.simulation.checks.invariants.clock_monotonicity import ClockMonotonicity
@@ -46,6 +48,8 @@ _GROWTH_BYTES: Final = 1_000
 """A change in log size that triggers an early check. Simulated servers retain 3,000 bytes, and
 entries that are truncated before a check are never seen.
 """
+_JUMP: Final = 10_000 << COUNTER_BITS
+"""Only a faulty wall clock puts a timestamp this far ahead."""
 
 
 class Watch:
@@ -135,6 +139,17 @@ class Watch:
             if len(view.replica.intents):
                 return False
         return all(len(positions) == 1 for positions in groups.values())
+
+    def is_finished(self) -> bool:
+        """Return True if all replicas have caught up, and only ABORTED transaction records remain.
+
+        Recovery leaves a record alone until it is old, which a clock jump may put off for a minute.
+        """
+        return self.is_level() and all(
+            record.state is RecordState.ABORTED or view.founded.clock.ahead(record.begin) > _JUMP
+            for view in self._views()
+            for record in map(decode_transaction, view.replica.records.values())
+        )
 
     def at_rest(self, history: History) -> None:
         """Check the invariants that need quiescence: no faults, requests or lagging replicas."""

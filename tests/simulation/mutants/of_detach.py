@@ -46,7 +46,7 @@ def deletes_edges_before_the_commit(patch: pytest.MonkeyPatch) -> None:
     async def eager(self: TwoPhaseCommit, transactions: Any, deadline: float) -> None:
         await prepare(self, transactions, deadline)
         for one in transactions:
-            if one.request.detach and one.applied:
+            if one.request.detach and one.open:
                 vertex, now = one.request.detach, self._clock.now()
                 edges = self._deletion.delete_edges(one.home, one.id, vertex, now)
                 self._resolver._spawn(edges)

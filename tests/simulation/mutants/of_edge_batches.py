@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 from msgspec.structs import replace
 
@@ -13,14 +11,13 @@ from cluster_core.graph.requests.operations import CreateEdge
 from cluster_core.txn import edge_batches, participant, two_phase_commit
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.edge_batches import Bundled, _Edge, _EdgeDependencies
-from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.edge_batches import (
     bundle_namesakes,
     bundle_what_fails,
+    commit_and_hear_nothing,
     lose_a_participant,
-    stage_and_hear_nothing,
 )
 
 __all__ = ["MUTANTS"]
@@ -64,22 +61,13 @@ def assigns_other_cids_in_bundles(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(edge_batches, "_source_half", other)
 
 
-def counts_unapplied_bundle_prepares(patch: pytest.MonkeyPatch) -> None:
-    """A bundle's prepare counts as soon as it is proposed."""
-
-    async def hasty(self: TwoPhaseCommit, bundle: Transaction) -> None:
-        await asyncio.sleep(0)
-
-    patch.setattr(TwoPhaseCommit, "_until_prepared", hasty)
-
-
 def spends_whole_deadline_on_a_bundle(patch: pytest.MonkeyPatch) -> None:
     """An unresponsive partition uses up the deadline of all edges."""
     patch.setattr(two_phase_commit, "BUNDLE_WAIT_FRACTION", 1.0)
 
 
-def forgets_staged_bundles(patch: pytest.MonkeyPatch) -> None:
-    """Edges retried individually ignore that their staged bundle may still commit."""
+def forgets_undecided_bundles(patch: pytest.MonkeyPatch) -> None:
+    """Edges retried individually ignore that their bundle may still commit."""
     note = edge_batches._note
 
     def sure(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:
@@ -133,14 +121,6 @@ MUTANTS = [
         within=10,
     ),
     Mutant(
-        broken=counts_unapplied_bundle_prepares,
-        area=AREA,
-        rule="a bundle is staged when its prepares are applied",
-        scenario=Everywhere(lose_a_participant),
-        checker="schedule",
-        within=3,
-    ),
-    Mutant(
         broken=spends_whole_deadline_on_a_bundle,
         area=AREA,
         rule="a bundle leaves time to retry its edges individually",
@@ -150,10 +130,10 @@ MUTANTS = [
         within=3,
     ),
     Mutant(
-        broken=forgets_staged_bundles,
+        broken=forgets_undecided_bundles,
         area=AREA,
         rule="edges of an undecided bundle have an unknown outcome",
-        scenario=Everywhere(stage_and_hear_nothing),
+        scenario=Everywhere(commit_and_hear_nothing),
         checker="schedule",
         within=3,
     ),

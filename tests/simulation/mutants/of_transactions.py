@@ -24,20 +24,28 @@ from cluster_core.storage import keys
 from cluster_core.storage.cache import RecordCache
 from cluster_core.txn import executor, participant, recovery, two_phase_commit
 from cluster_core.txn.attempt import Transaction
-from cluster_core.txn.records import TransactionRecord, decode_transaction
+from cluster_core.txn.participant import Participant
+from cluster_core.txn.records import TransactionRecord
 from cluster_core.txn.recovery import Recovery
-from cluster_core.txn.resolution import Committed, IntentResolver, _delete_record
+from cluster_core.txn.resolution import Committed, IntentResolver
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
+from tests.simulation.schedules.staging import (
+    recover_what_was_staged,
+    retry_what_was_staged_in_vain,
+)
 from tests.simulation.schedules.steps import FIVE_PARTITIONS
 from tests.simulation.schedules.strict_reads import read_what_is_being_resolved
 from tests.simulation.schedules.transactions import (
     IMPATIENT,
     OBLIVIOUS,
-    abort_what_nobody_staged,
+    abort_what_nobody_committed,
+    commit_what_was_forgotten,
+    lose_a_prepare,
+    lose_a_resolution,
     lose_again_and_again,
-    stage_what_was_forgotten,
+    time_out_while_committing,
     write_in_every_order,
 )
 
@@ -46,16 +54,6 @@ __all__ = ["MUTANTS", "reads_at_its_moment"]
 AREA = "Transactions"
 BANK = Whole(Plan(seconds=6, clients=0, bank_clients=5))
 """Only bank transfers, which conflict constantly."""
-
-MUTED = Whole(Plan(seconds=6, clients=0, bank_clients=6, only=("mute",), pace=0.5))
-"""Leaders report a prepare that no other replica has when a new leader is elected."""
-
-DYING = Whole(
-    Plan(
-        seconds=6, clients=0, bank_clients=6, only=("crash", "slow_disk"), pace=0.3, impatient=True
-    )
-)
-"""Coordinators crash with much left undecided by slow disks, and recovery starts at once."""
 
 
 def locks_nothing(patch: pytest.MonkeyPatch) -> None:
@@ -121,15 +119,24 @@ def forgets_intents_in_a_restart(patch: pytest.MonkeyPatch) -> None:
 
 def counts_unapplied_prepares(patch: pytest.MonkeyPatch) -> None:
     """A prepare counts when it is proposed, not when it is applied."""
-    patch.setattr(two_phase_commit, "_prepared", lambda transaction: True)
-    staged = TwoPhaseCommit._staged
 
-    async def hasty(self: TwoPhaseCommit, ones: Any, *rest: Any) -> None:
-        for one in ones:
-            one.applied = []
-        await staged(self, ones, *rest)
+    async def hasty(self: Participant, round_: object) -> None:
+        pass
 
-    patch.setattr(TwoPhaseCommit, "_staged", hasty)
+    patch.setattr(Participant, "_until_applied", hasty)
+
+
+def aborts_a_commit_in_doubt(patch: pytest.MonkeyPatch) -> None:
+    """The coordinator discards the intents when the outcome of the home's entry is unknown."""
+    learn = TwoPhaseCommit._learn_outcome
+
+    async def gloomy(self: TwoPhaseCommit, transactions: list[Transaction], applied: Any) -> None:
+        await learn(self, transactions, applied)
+        for transaction in transactions:
+            if transaction.error is not None:
+                self._abort(transaction)
+
+    patch.setattr(TwoPhaseCommit, "_learn_outcome", gloomy)
 
 
 def aborts_staged_transactions(patch: pytest.MonkeyPatch) -> None:
@@ -144,7 +151,7 @@ def aborts_staged_transactions(patch: pytest.MonkeyPatch) -> None:
 
 
 def writes_no_abort_record(patch: pytest.MonkeyPatch) -> None:
-    """A missing transaction record is not created as ABORTED, so a late staging succeeds."""
+    """A missing transaction record is not created as ABORTED, so a late commit succeeds."""
 
     async def forgetful(
         self: Recovery,
@@ -160,7 +167,7 @@ def writes_no_abort_record(patch: pytest.MonkeyPatch) -> None:
 
 
 def prepares_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
-    """A transaction that began before the horizon can still be prepared and staged.
+    """A transaction that began before the horizon can still be prepared and committed.
 
     Its refusals and its ABORTED record may already have been deleted.
     """
@@ -171,21 +178,22 @@ def prepares_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
 
 def deletes_records_too_early(patch: pytest.MonkeyPatch) -> None:
     """A transaction record is deleted before every participant has applied its resolve."""
+    finish = IntentResolver.finish
 
     async def hasty(self: IntentResolver, committed: list[Committed]) -> None:
-        settled = await self._change_records(committed, self._commit_record)
-        await self._change_records(settled, _delete_record)
-        decided = [
-            (group, transaction, record.begin, record.commit)
-            for _, transaction, record in (
-                (home, transaction, decode_transaction(value))
-                for home, transaction, value in settled
-            )
-            for group in record.participants
-        ]
-        await self.resolve(decided)
+        self._mark_finished(committed)
+        await finish(self, committed)
 
     patch.setattr(IntentResolver, "finish", hasty)
+
+
+def keeps_records_of_idle_partitions(patch: pytest.MonkeyPatch) -> None:
+    """A finished transaction record waits for the next entry of its partition forever."""
+
+    async def lazy(self: Recovery, replica: Replica, idle_since: float) -> None:
+        pass
+
+    patch.setattr(Recovery, "delete_finished", lazy)
 
 
 def allows_deadlocks(patch: pytest.MonkeyPatch) -> None:
@@ -336,25 +344,31 @@ MUTANTS = [
         broken=counts_unapplied_prepares,
         area=AREA,
         rule="a commit needs every participant's durable prepare",
-        scenario=MUTED,
-        checker="bank",
-        first=15,
-        quick=False,
+        scenario=Everywhere(lose_a_prepare, FIVE_PARTITIONS),
+        checker="schedule",
+        within=3,
+    ),
+    Mutant(
+        broken=aborts_a_commit_in_doubt,
+        area=AREA,
+        rule="the coordinator never aborts after it has proposed the commit",
+        scenario=Everywhere(time_out_while_committing, FIVE_PARTITIONS),
+        checker="schedule",
+        within=3,
     ),
     Mutant(
         broken=aborts_staged_transactions,
         area=AREA,
         rule="recovery aborts only if a participant has not prepared",
-        scenario=DYING,
-        checker="past",
-        first=9,
-        quick=False,
+        scenario=Everywhere(recover_what_was_staged, FIVE_PARTITIONS),
+        checker="schedule",
+        within=3,
     ),
     Mutant(
         broken=writes_no_abort_record,
         area=AREA,
         rule="a missing record is created as ABORTED",
-        scenario=Everywhere(abort_what_nobody_staged, IMPATIENT),
+        scenario=Everywhere(abort_what_nobody_committed, IMPATIENT),
         checker="schedule",
         within=3,
     ),
@@ -362,7 +376,7 @@ MUTANTS = [
         broken=prepares_below_the_gc_threshold,
         area=AREA,
         rule="a group refuses transactions that began before its horizon",
-        scenario=Everywhere(stage_what_was_forgotten, OBLIVIOUS),
+        scenario=Everywhere(commit_what_was_forgotten, OBLIVIOUS),
         checker="schedule",
         within=3,
     ),
@@ -370,8 +384,18 @@ MUTANTS = [
         broken=deletes_records_too_early,
         area=AREA,
         rule="a transaction record outlives its intents",
-        scenario=DYING,
-        checker="bank",
+        scenario=Everywhere(lose_a_resolution, FIVE_PARTITIONS),
+        checker="schedule",
+        within=3,
+    ),
+    Mutant(
+        broken=keeps_records_of_idle_partitions,
+        area=AREA,
+        rule="no record of a committed transaction remains at rest",
+        scenario=Everywhere(lose_a_prepare, FIVE_PARTITIONS),
+        checker="liveness",
+        message="nor a record",
+        within=3,
         quick=False,
     ),
     Mutant(
@@ -386,19 +410,17 @@ MUTANTS = [
         broken=keeps_response_of_aborted_transaction,
         area=AREA,
         rule="an abort deletes its idempotency record",
-        scenario=Whole(Plan(seconds=6, clients=10, bank_clients=0, only=("mute",), pace=0.5)),
-        checker="past",
-        first=21,
-        quick=False,
+        scenario=Everywhere(retry_what_was_staged_in_vain, FIVE_PARTITIONS),
+        checker="schedule",
+        within=3,
     ),
     Mutant(
         broken=returns_response_of_undecided_attempt,
         area=AREA,
         rule="a retry decides the earlier attempt first",
-        scenario=Whole(Plan(seconds=6, clients=10, bank_clients=0, only=("mute",), pace=0.5)),
-        checker="linearizability",
-        first=5,
-        quick=False,
+        scenario=Everywhere(retry_what_was_staged_in_vain, FIVE_PARTITIONS),
+        checker="schedule",
+        within=3,
     ),
     Mutant(
         broken=allows_deadlocks,

@@ -66,7 +66,7 @@ def test_a_transaction_with_a_live_coordinator_is_not_recovered(
         told.set()
         await world.until(lambda: not left(world.nodes, keys.INTENT), 1, "resolved")
         assert await read(other, *written) == [1] * len(written)
-        await world.until(lambda: not left(world.nodes, keys.RECORD), 1, "no record is left")
+        await world.until(lambda: not left(world.nodes, keys.RECORD), 2, "no record is left")
 
     play(1, scenario, config=FIVE_PARTITIONS)
 

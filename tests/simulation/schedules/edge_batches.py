@@ -7,7 +7,7 @@ from collections.abc import Collection
 from itertools import permutations
 from typing import Any
 
-from cluster_core.common.types import Digest, GroupId
+from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError, NotFound, OutcomeUnknown
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, OperationResult
 from tests.simulation.checks.watch import Watch
@@ -15,13 +15,13 @@ from tests.simulation.clients.workload import History
 from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.names import namesake
-from tests.simulation.schedules.steps import are_there, at_home, at_rest, leading
+from tests.simulation.schedules.steps import are_there, at_home, at_rest, leading, silence
 
 __all__ = [
     "bundle_namesakes",
     "bundle_what_fails",
+    "commit_and_hear_nothing",
     "lose_a_participant",
-    "stage_and_hear_nothing",
 ]
 
 
@@ -49,12 +49,12 @@ async def bundle_namesakes(world: World) -> None:
 
 
 async def lose_a_participant(world: World) -> None:
-    """A partition's leader reports a prepare, but its entries reach no follower."""
+    """A partition's leader proposes a prepare, but its entries reach no follower."""
     watch = Watch(world)
     vertices = await at_home(world)
     node, _ = leading(world, 1)
     lost = next(group for group in vertices if leading(world, group)[0] is not node)
-    edges, silent = _between(vertices.values()), _silence(world)
+    edges, silent = _between(vertices.values()), silence(world)
     silent.add(lost)
     for edge, outcome in zip(edges, await _send(node, edges, timeout_ms=3_000), strict=True):
         is_concerned = vertices[lost] in (edge.source, edge.target)
@@ -63,29 +63,18 @@ async def lose_a_participant(world: World) -> None:
     await at_rest(world, watch, History())
 
 
-async def stage_and_hear_nothing(world: World) -> None:
+async def commit_and_hear_nothing(world: World) -> None:
     """A bundle's transaction record reaches the followers only after its deadline."""
     watch = Watch(world)
     vertices = await at_home(world)
     home = next(iter(vertices))
-    silent = _silence(world)
+    silent = silence(world)
     silent.add(home)
     outcomes = await _send(leading(world, home)[0], _between(vertices.values()), timeout_ms=150)
     assert all(isinstance(one, OutcomeUnknown) for one in outcomes), outcomes
     silent.clear()
     await asyncio.sleep(1.0)
     await at_rest(world, watch, History())
-
-
-def _silence(world: World) -> set[GroupId]:
-    """Return a set. The Raft messages of any group added to it are dropped."""
-    silent: set[GroupId] = set()
-    for node in world.nodes:
-        host: Any = node.cluster.node.host
-        host._send = lambda peer, messages, send=host._send: send(
-            peer, [one for one in messages if one.group not in silent]
-        )
-    return silent
 
 
 def _between(vertices: Collection[Digest]) -> list[CreateEdge]:

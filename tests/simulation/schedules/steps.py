@@ -61,6 +61,7 @@ __all__ = [
     "replica_of",
     "set_links",
     "settle",
+    "silence",
     "skipped_in",
     "table_of",
     "transact",
@@ -125,7 +126,7 @@ async def at_rest(world: World, watch: Watch, history: History | None = None) ->
     for node in world.nodes:
         node.disk.sync_delay = node.normal_sync_delay
     await settle(world)
-    await world.until(watch.is_level, 30, "all level, no intent left")
+    await world.until(watch.is_finished, 30, "all level, no intent left, nor a record")
     if history is not None:
         watch.at_rest(history)
 
@@ -193,6 +194,17 @@ def set_links(world: World, node: SimNode, *others: SimNode, cut: bool) -> None:
     for other in others:
         change(node.address, other.address)
         change(other.address, node.address)
+
+
+def silence(world: World) -> set[GroupId]:
+    """Return a set. The Raft messages of any group added to it are dropped."""
+    silent: set[GroupId] = set()
+    for node in world.nodes:
+        host: Any = node.cluster.node.host
+        host._send = lambda peer, messages, send=host._send: send(
+            peer, [one for one in messages if one.group not in silent]
+        )
+    return silent
 
 
 def hang_syncs(*nodes: SimNode) -> None:

@@ -11,10 +11,14 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from cluster_core.errors import Conflict, KotobaError
-from cluster_core.graph.requests.operations import UpdateNode
+import pytest
+
+from cluster_core.common.types import Digest
+from cluster_core.errors import Conflict, KotobaError, OutcomeUnknown
+from cluster_core.graph.requests.operations import BatchOperation, UpdateNode
 from cluster_core.storage import keys
 from tests.simulation.checks.watch import Watch
+from tests.simulation.harness.director import Director
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
 from tests.simulation.schedules.steps import (
     FIVE_PARTITIONS,
@@ -22,18 +26,24 @@ from tests.simulation.schedules.steps import (
     at_rest,
     at_three_leaders,
     create,
+    hang_syncs,
     read,
     replica_of,
+    silence,
     transact,
+    update,
     write,
 )
 
 __all__ = [
     "IMPATIENT",
     "OBLIVIOUS",
-    "abort_what_nobody_staged",
+    "abort_what_nobody_committed",
+    "commit_what_was_forgotten",
+    "lose_a_prepare",
+    "lose_a_resolution",
     "lose_again_and_again",
-    "stage_what_was_forgotten",
+    "time_out_while_committing",
     "write_in_every_order",
 ]
 
@@ -51,18 +61,18 @@ OBLIVIOUS: Final = replace(
 RIVALS: Final = 8
 
 
-async def abort_what_nobody_staged(world: World) -> None:
+async def abort_what_nobody_committed(world: World) -> None:
     """Recovery aborts a transaction while its coordinator waits for another participant.
 
-    The coordinator then has all that it needs to stage it. A participant starts recovery although
+    The coordinator then has all that it needs to commit it. A participant starts recovery although
     the coordinator is healthy, as happens if another server briefly led the home partition without
     knowing the transaction.
     """
     await _abort_and_go_on(world, until_forgotten=False)
 
 
-async def stage_what_was_forgotten(world: World) -> None:
-    """Like ``abort_what_nobody_staged``, but the coordinator outwaits the ABORTED record."""
+async def commit_what_was_forgotten(world: World) -> None:
+    """Like ``abort_what_nobody_committed``, but the coordinator outwaits the ABORTED record."""
     await _abort_and_go_on(world, until_forgotten=True)
 
 
@@ -91,6 +101,65 @@ async def _abort_and_go_on(world: World, *, until_forgotten: bool) -> None:
     found = await read(quick, *written)
     assert found in ([0, 0, 0], [1, 1, 1]), "of a committed transaction a part is missing"
     await at_rest(world, watch)
+
+
+async def _require_atomic(world: World, watch: Watch, written: list[Digest]) -> None:
+    await at_rest(world, watch)
+    found = await read(world.nodes[0], *written)
+    assert len(set(found)) == 1, "of a committed transaction a part is missing"
+
+
+async def lose_a_prepare(world: World) -> None:
+    """A participant's leader dies before its intent has reached a follower."""
+    watch = Watch(world)
+    vertices = await at_home(world)
+    (own, home), (group, other), _ = at_three_leaders(world, vertices).items()
+    written, silent = [vertices[own], vertices[group]], silence(world)
+    silent.add(group)
+    writing = write(home, *written)
+    await asyncio.sleep(0.1)
+    await other.crash()
+    silent.clear()
+    await writing
+    await _require_atomic(world, watch, written)
+
+
+async def lose_a_resolution(world: World) -> None:
+    """The home logs another entry and then loses its leader, while a participant has not heard of
+    the commit.
+    """
+    watch, director = Watch(world), Director(world)
+    vertices = await at_home(world)
+    (own, home), (group, other), _ = at_three_leaders(world, vertices).items()
+    written = [vertices[own], vertices[group]]
+    writing = write(home, *written)
+    await director.when(
+        lambda: replica_of(home, own).queued > 0,
+        lambda: world.network.cut(home.address, other.address, hold=True),
+    )
+    await writing
+    await update(home, vertices[own], m=1)
+    await home.crash()
+    await asyncio.sleep(3)
+    await _require_atomic(world, watch, written)
+
+
+async def time_out_while_committing(world: World) -> None:
+    """The home's entry is committed only after the client's deadline."""
+    watch, director = Watch(world), Director(world)
+    vertices = await at_home(world)
+    (own, home), (group, other), _ = at_three_leaders(world, vertices).items()
+    written = [vertices[own], vertices[group]]
+    steps = [BatchOperation(UpdateNode(digest, {"n": 1})) for digest in written]
+    writing = asyncio.ensure_future(
+        home.ask(lambda cluster: cluster.execute_transaction(steps, timeout_ms=200))
+    )
+    await director.when(
+        lambda: bool(replica_of(other, group).intents), lambda: hang_syncs(*world.nodes)
+    )
+    with pytest.raises(OutcomeUnknown):
+        await writing
+    await _require_atomic(world, watch, written)
 
 
 async def lose_again_and_again(world: World) -> None:

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from cluster_core.common.time_slice import TimeSlice, in_chunks
-from cluster_core.common.types import Partition, group_of
+from cluster_core.common.types import Partition, group_of, partition_of
 from cluster_core.common.versions import SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
@@ -19,10 +21,12 @@ from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.values import Relationship
 from cluster_core.errors import AlreadyExists, TooLarge
+from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_record
+from cluster_core.graph.requests.operations import CreateEdge, UpdateEdge, UpdateNode
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.txn.items import TransactionItem
 
@@ -52,7 +56,7 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
             return item  # the leaders report it, unless they have a stored response
     item = await as_operations(store)
     if not store.cids.is_large:
-        return item
+        return item and replace(item, partition=_home_of(context, item.operations))
     if version < SEGMENTS:
         raise TooLarge(
             "This transaction is too large for older servers. Use CALL { … } IN TRANSACTIONS, or "
@@ -74,12 +78,31 @@ async def as_write_sets(context: StatementContext, store: SnapshotStore) -> Tran
     if not (write_sets := await _build(context, store)):
         return None
     store.account.owns(write_sets)
-    router = context.router
-    led_here = (
-        one for one, _ in write_sets if router.ready_leader(group_of(one)) == router.node_id
-    )
-    home, hubs = next(led_here, write_sets[0][0]), sorted(store.changes.deleted_hubs)
+    updated = [partition for partition, write_set in write_sets if write_set.write_locks]
+    home = _prefer_led(context, updated + [partition for partition, _ in write_sets])
+    hubs = sorted(store.changes.deleted_hubs)
     return TransactionItem(home, [], answer=b"", write_sets=write_sets, hubs=hubs)
+
+
+def _home_of(context: StatementContext, operations: list[PlacedOperation]) -> Partition:
+    """Prefer the partition of an updated entity, which may be hot: the home needs no intent."""
+    updated, written = [], []
+    for placed in operations:
+        written.append(placed.partition)
+        if isinstance(placed.operation, CreateEdge):
+            written.append(partition_of(placed.operation.target, context.reads.partition_count))
+        elif isinstance(placed.operation, UpdateNode | UpdateEdge) and not placed.amends:
+            updated.append(placed.partition)
+    return _prefer_led(context, updated or written)
+
+
+def _prefer_led(context: StatementContext, partitions: list[Partition]) -> Partition:
+    """Return the first of ``partitions`` that this server leads, or else the first."""
+    router = context.router
+    for partition in partitions:
+        if router.ready_leader(group_of(partition)) == router.node_id:
+            return partition
+    return partitions[0]
 
 
 async def _build(
