@@ -1,4 +1,4 @@
-"""Tests a rolling upgrade from the previous release under load, with one server rolled back."""
+"""Tests clusters that mix this release with the previous one, under load and faults."""
 
 import asyncio
 import io
@@ -13,18 +13,23 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.release import VERSION
-from kotoba_server.daemon.dev_cluster import LocalCluster
+from cluster_core.topology.membership.handshake import SPOKEN
+from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.documents import ROOT
 from tests.prerequisites import missing
+from tests.process.list_append import ListAppend
 from tests.process.recorded import Recorder
 from tests.seeds import reported_seed
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 PREVIOUS = "b302fe0"
 PREVIOUS_REPORTS = "0.1.0"
 """The version that the previous release, 0.3.0, reports."""
+PREVIOUS_CLUSTER_VERSION = 8
 PATIENCE_S = 120.0
 OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
 """Replicas compare their checksums every second, also across releases."""
@@ -47,6 +52,34 @@ def previous_release(tmp_path):
     metadata.parent.mkdir()
     metadata.write_text(f"Name: kotoba-db-cluster\nVersion: {PREVIOUS_REPORTS}\n")
     return folder
+
+
+def start_from(previous_release, cluster):
+    """Make all servers run the previous release. Return their commands for it and for this one."""
+    path = f"PYTHONPATH={previous_release}:{previous_release}/app:{previous_release}/clients/python"
+    current = {name: node.command for name, node in cluster.nodes.items()}
+    previous = {name: ["env", path, *command] for name, command in current.items()}
+    for name, node in cluster.nodes.items():
+        node.command = previous[name]
+    locate = "import kotoba_server; print(kotoba_server.__file__)"
+    probe = ["env", path, sys.executable, "-P", "-c", locate]
+    assert str(previous_release) in subprocess.getoutput(shlex.join(probe))
+    return previous, current
+
+
+def cluster_versions(cluster):
+    answers = (httpx.get(f"{url}/v1/status", timeout=60, trust_env=False) for url in cluster.urls)
+    return {answer.raise_for_status().json()["upgrade"]["cluster_version"] for answer in answers}
+
+
+def until_the_version_rises(cluster):
+    eventually(lambda: cluster_versions(cluster) == {SPOKEN.newest}, PATIENCE_S, "the new version")
+
+
+def assert_clean_logs(cluster):
+    for node in cluster.nodes.values():
+        log = node.log.read_text()
+        assert not any(word in log for word in ("Traceback", "cannot be read", " differ")), log
 
 
 async def until(condition, what):
@@ -117,14 +150,7 @@ async def version_issues(http, url):
 @pytest.mark.timeout(900)
 async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release, tmp_path):
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
-    path = f"PYTHONPATH={previous_release}:{previous_release}/app:{previous_release}/clients/python"
-    current = {name: node.command for name, node in cluster.nodes.items()}
-    previous = {name: ["env", path, *command] for name, command in current.items()}
-    for name, node in cluster.nodes.items():
-        node.command = previous[name]
-    locate = "import kotoba_server; print(kotoba_server.__file__)"
-    probe = ["env", path, sys.executable, "-P", "-c", locate]
-    assert str(previous_release) in await asyncio.to_thread(subprocess.getoutput, shlex.join(probe))
+    previous, current = start_from(previous_release, cluster)
     recorder = Recorder(cluster.urls, reported_seed())
     http = httpx.AsyncClient(timeout=60, trust_env=False)
     edges = Edges(http, cluster.urls)
@@ -166,14 +192,72 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
                 await switch("node2", current, cluster.kill)
                 await switch("node1", previous, cluster.kill)
                 await switch("node3", current, cluster.stop)
+                held_back = await asyncio.to_thread(cluster_versions, cluster)
+                assert held_back == {PREVIOUS_CLUSTER_VERSION}
                 await switch("node1", current, cluster.stop)
+                await asyncio.to_thread(until_the_version_rises, cluster)
+                await serve_some_load()
                 recorder.stopping = True
             assert await scraped_versions(http, cluster.urls) == {VERSION}
             for url in cluster.urls:
                 assert await version_issues(http, url) == []
                 await recorder.read_all(url)
             await until(replicas_agree, "equal replicas with every acknowledged edge")
+            await asyncio.to_thread(cluster.stop, "node1")
+            cluster.nodes["node1"].command = previous["node1"]
+            cluster.start("node1")
+            assert await asyncio.to_thread(cluster.nodes["node1"].process.wait, PATIENCE_S) != 0
+    refusal = cluster.nodes["node1"].log_tail()
+    assert f"the data folder has format {FORMAT_VERSION}" in refusal
+    assert f"start {VERSION} or a later version" in refusal
     recorder.verdict()
-    for node in cluster.nodes.values():
-        log = node.log.read_text()
-        assert not any(word in log for word in ("Traceback", "cannot be read", " differ")), log
+    assert_clean_logs(cluster)
+
+
+@pytest.mark.full
+@pytest.mark.timeout(900)
+def test_mixed_releases_are_strictly_serializable_under_faults(previous_release, tmp_path):
+    """Each release is the majority in turn, and then the cluster version rises under load."""
+    cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
+    _, current = start_from(previous_release, cluster)
+    addresses = {name: node.bolt_address for name, node in cluster.nodes.items()}
+    workload = ListAppend(addresses, reported_seed())
+
+    def commit_at(servers):
+        before = workload.commits()
+
+        def have_committed():
+            return all(workload.commits()[name] >= before[name] + 4 for name in servers)
+
+        eventually(have_committed, PATIENCE_S, f"commits at {sorted(servers)}")
+
+    def survive(fault, repair, name):
+        fault(name)
+        try:
+            commit_at(addresses.keys() - {name})
+        finally:
+            repair(name)
+        cluster.wait_ready(PATIENCE_S)
+        commit_at(addresses)
+
+    def upgrade(name):
+        cluster.nodes[name].command = current[name]
+        survive(cluster.kill, cluster.start, name)
+
+    def survive_faults_of(*names):
+        for name in names:
+            survive(cluster.pause, cluster.resume, name)
+            survive(cluster.kill, cluster.start, name)
+
+    with cluster:
+        cluster.wait_settled(PATIENCE_S)
+        with workload.running():
+            for name in ("node1", "node2"):
+                upgrade(name)
+                survive_faults_of(name, "node3")
+            assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
+            upgrade("node3")
+            until_the_version_rises(cluster)
+            survive_faults_of("node1")
+        workload.verify()
+    assert_clean_logs(cluster)
