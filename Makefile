@@ -36,7 +36,7 @@ SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual soak bench bench-graph bench-cypher clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
@@ -57,6 +57,7 @@ help:
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
 	@echo "make bench-cypher     measure Cypher reads, beside Ladybug and ArcadeDB if they are installed"
+	@echo "make bench-bolt       measure small transactions, beside ArcadeDB if it is installed"
 	@echo "make clients          regenerate the OpenAPI document and the Python and TypeScript clients"
 	@echo "make dashboard        rebuild the dashboard"
 	@echo "make docs             build the manual as a site with search, in site/"
@@ -184,6 +185,9 @@ bench-graph: $(READY)
 
 bench-cypher: $(READY)
 	@$(BIN)/python -m benchmarks.cypher
+
+bench-bolt: $(READY)
+	@$(BIN)/python -m benchmarks.transactions
 
 clients: $(CLIENTS_READY)
 	@$(BIN)/python -m kotoba_server.gateway.openapi_export

@@ -9,15 +9,20 @@ from typing import Final
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-__all__ = ["PROC", "core_percent", "cpu_s", "peak_mib", "resident_mib"]
+__all__ = ["PROC", "core_percent", "cpu_s", "peak_mib", "process_cpu_s", "resident_mib"]
 
 PROC: Final = Path("/proc")
 
 
 def cpu_s(cluster: LocalCluster) -> list[float]:
-    """Return each server's CPU time over all threads: fields 14 and 15 of its ``stat``."""
-    fields = (text.rsplit(")", 1)[1].split() for text in _read(cluster, "stat"))
-    return [(int(one[11]) + int(one[12])) / os.sysconf("SC_CLK_TCK") for one in fields]
+    """Return each server's CPU time."""
+    return [*map(process_cpu_s, _pids(cluster))]
+
+
+def process_cpu_s(pid: int) -> float:
+    """Return the CPU time of a process over all threads: fields 14 and 15 of its ``stat``."""
+    fields = (PROC / str(pid) / "stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def core_percent(cluster: LocalCluster, seconds: float) -> list[float]:
@@ -40,5 +45,8 @@ def peak_mib(cluster: LocalCluster) -> list[float]:
 
 
 def _read(cluster: LocalCluster, name: str) -> list[str]:
-    running = (node.process for node in cluster.nodes.values() if node.process is not None)
-    return [(PROC / str(process.pid) / name).read_text() for process in running]
+    return [(PROC / str(pid) / name).read_text() for pid in _pids(cluster)]
+
+
+def _pids(cluster: LocalCluster) -> list[int]:
+    return [node.process.pid for node in cluster.nodes.values() if node.process is not None]

@@ -27,31 +27,42 @@ _TYPES: Final = {int: "int", float: "float", str: "string"}
 
 
 class Kotoba:
-    """Statements go to the first server. ``cache_bytes`` is each server's column cache budget."""
+    """Statements go to the first server. ``cache_bytes`` is each server's column cache budget, and
+    ``options`` are other settings.
+    """
 
-    def __init__(self, folder: Path, servers: int, cache_bytes: int | None) -> None:
-        options = {} if cache_bytes is None else {"column_cache_bytes_max": cache_bytes}
-        self._cluster = LocalCluster(servers, folder=folder, options=options)
-        self._servers = [Http(node.address) for node in self._cluster.nodes.values()]
+    def __init__(
+        self,
+        folder: Path,
+        servers: int,
+        cache_bytes: int | None,
+        *,
+        bolt_port: int | None = None,
+        **options: object,
+    ) -> None:
+        if cache_bytes is not None:
+            options["column_cache_bytes_max"] = cache_bytes
+        self.cluster = LocalCluster(servers, folder=folder, options=options, bolt_port=bolt_port)
+        self._servers = [Http(node.address) for node in self.cluster.nodes.values()]
         self._has_cache = cache_bytes != 0
 
     def load(self, tables: Sequence[Table]) -> None:
         options = []
         for table in tables:
-            file = write_csv(self._cluster.folder / f"{table.name}.csv", _import_rows(table))
+            file = write_csv(self.cluster.folder / f"{table.name}.csv", _import_rows(table))
             options += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
         self.bulk_load(options)
         self.constrain("Customer")
 
     def start(self) -> None:
-        self._cluster.start()
-        self._cluster.wait_ready(_WAIT_S)
+        self.cluster.start()
+        self.cluster.wait_ready(_WAIT_S)
 
     def bulk_load(self, options: Sequence[str]) -> None:
         """Start the servers, and run ``kotoba import --bulk`` with ``options``."""
         self.start()
         command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
-        command += ["--url", self._cluster.urls[0], "import", "--bulk", *options]
+        command += ["--url", self.cluster.urls[0], "import", "--bulk", *options]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
 
     def constrain(self, label: str) -> None:
@@ -67,12 +78,12 @@ class Kotoba:
 
     def restart(self) -> float | None:
         """Restart all servers; return the seconds until all have built their cache, if they do."""
-        self._cluster.stop()
+        self.cluster.stop()
         began = time.monotonic()
         self.start()
         is_built = self._has_cache and all(map(_wait_for_cache, self._servers))
         seconds = time.monotonic() - began
-        self._cluster.wait_settled(_WAIT_S)
+        self.cluster.wait_settled(_WAIT_S)
         return seconds if is_built else None
 
     def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
@@ -91,7 +102,7 @@ class Kotoba:
 
     def writing(self, per_s: int, customers: int) -> AbstractContextManager[list[bool]]:
         """Write through all servers in the background."""
-        return writing([node.address for node in self._cluster.nodes.values()], per_s, customers)
+        return writing([node.address for node in self.cluster.nodes.values()], per_s, customers)
 
     def cache_metrics(self) -> dict[str, float]:
         """Return the first server's ``kotoba_column_cache_*`` metrics, without that prefix."""
@@ -100,7 +111,7 @@ class Kotoba:
     def close(self) -> None:
         for server in self._servers:
             server.close()
-        self._cluster.close()
+        self.cluster.close()
 
 
 def _import_rows(table: Table) -> Iterator[Sequence[object]]:

@@ -18,7 +18,7 @@ from benchmarks.cypher.shop import Table, write_csv
 from benchmarks.systems import DYING_WITH_US
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 
-__all__ = ["installed_peers"]
+__all__ = ["ArcadeDB", "installed_peers"]
 
 _LADYBUG_TYPES: Final = {int: "INT64", float: "DOUBLE", str: "STRING"}
 _PASSWORD: Final = "benchmark-on-loopback"
@@ -63,26 +63,31 @@ class Ladybug:
 
 
 class ArcadeDB:
-    """A native graph server, run on the JVM that its package includes, and queried over HTTP."""
+    """A native graph server, run on the JVM that its package includes, and queried over HTTP.
+
+    ``settings`` are Java properties, without the prefix ``arcadedb.``.
+    """
 
     package = "arcadedb_embedded"
+    login = ("root", _PASSWORD)
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, settings: Mapping[str, object] | None = None) -> None:
         (port,) = free_ports(1)
         self._log = folder / "server.log"
         self._http = Http(
             f"{HOST}:{port}", f"Basic {b64encode(f'root:{_PASSWORD}'.encode()).decode()}"
         )
         with self._log.open("ab") as log:
-            command = self._command(folder, port)
+            command = self._command(folder, port, {"server.plugins": "", **(settings or {})})
             self._process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
+        self.pid = self._process.pid
         try:
             self._wait_ready()
         except BaseException:
             self.close()
             raise
 
-    def _command(self, folder: Path, port: int) -> list[str]:
+    def _command(self, folder: Path, port: int, settings: Mapping[str, object]) -> list[str]:
         spec = find_spec(self.package)
         assert spec is not None
         home = Path(str(spec.origin)).parent
@@ -95,9 +100,9 @@ class ArcadeDB:
             f"-Darcadedb.server.httpIncomingHost={HOST}",
             f"-Darcadedb.server.httpIncomingPort={port}",
             "-Darcadedb.server.mode=production",
-            "-Darcadedb.server.plugins=",
             f"-Darcadedb.server.rootPassword={_PASSWORD}",
             f"-Darcadedb.server.rootPath={folder}",
+            *(f"-Darcadedb.{name}={value}" for name, value in settings.items()),
             *("-classpath", str(home / "jars" / "*"), "com.arcadedb.server.ArcadeDBServer"),
         ]
 
@@ -116,10 +121,13 @@ class ArcadeDB:
         self._http.post("/api/v1/server", {"command": "create database shop"})
         for table in tables:
             self._run("sql", f"CREATE {'EDGE' if table.ends else 'VERTEX'} TYPE {table.name}", {})
-        self._run("sql", "CREATE PROPERTY Customer.id LONG", {})
-        self._run("sql", "CREATE INDEX ON Customer (id) UNIQUE", {})
+        self.index("Customer", "id", "LONG", "UNIQUE")
         lines = b"\n".join(orjson.dumps(one) for table in tables for one in _records(table))
         self._http.request("POST", "/api/v1/batch/shop", lines, "application/x-ndjson")
+
+    def index(self, label: str, name: str, value_type: str, kind: str) -> None:
+        self._run("sql", f"CREATE PROPERTY {label}.{name} {value_type}", {})
+        self._run("sql", f"CREATE INDEX ON {label} ({name}) {kind}", {})
 
     def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
         return [[*record.values()] for record in self._run("opencypher", text, parameters)]

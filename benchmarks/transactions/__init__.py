@@ -1,0 +1,1 @@
+"""Benchmark of small Cypher transactions from concurrent clients of Neo4j's driver."""

@@ -1,0 +1,79 @@
+"""The databases under test: each is started, loaded and indexed, and then serves Bolt."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import neo4j
+
+from benchmarks.cypher.database import Database
+from benchmarks.cypher.kotoba import Kotoba
+from benchmarks.cypher.peers import ArcadeDB
+from benchmarks.cypher.shop import Table
+from benchmarks.usage import cpu_s, process_cpu_s
+from kotoba_server.daemon.dev_cluster import HOST, free_run
+
+__all__ = ["Target", "arcadedb", "kotoba"]
+
+_KEYED: Final = ("Product", "Purchase")
+"""The labels whose ``id`` is made unique, beside that of customers."""
+_SETTLE_S: Final = 600.0
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    database: Database
+    driver: neo4j.Driver
+    database_name: str
+    cpu_s: Callable[[], float]
+    """The CPU time of all its servers so far."""
+
+
+@contextmanager
+def kotoba(
+    folder: Path,
+    tables: Sequence[Table],
+    *,
+    servers: int,
+    partitions: int,
+    bin_folder: Path | None = None,
+) -> Iterator[Target]:
+    """Run a cluster of this release, or of the one that is installed in ``bin_folder``."""
+    options = {"partition_count": partitions, "replication_factor": min(servers, 3)}
+    database = Kotoba(folder, servers, None, bolt_port=free_run(servers), **options)
+    cluster = database.cluster
+    if bin_folder is not None:
+        for node in cluster.nodes.values():
+            node.command[:1] = ["env", "-u", "PYTHONPATH", str(bin_folder.absolute() / "python")]
+    with closing(database):
+        database.load(tables)
+        for label in _KEYED:
+            database.constrain(label)
+        database.execute("CREATE INDEX FOR (k:Category) ON (k.name)", {})
+        database.execute("CALL db.awaitIndexes()", {})
+        cluster.wait_settled(_SETTLE_S)
+        with neo4j.GraphDatabase.driver(f"neo4j://{cluster.nodes['node1'].bolt_address}") as driver:
+            yield Target(database, driver, "neo4j", lambda: sum(cpu_s(cluster)))
+
+
+@contextmanager
+def arcadedb(folder: Path, tables: Sequence[Table]) -> Iterator[Target]:
+    """Run one ArcadeDB server, which syncs its log at each commit."""
+    port = free_run(1)
+    settings = {
+        "server.plugins": "Bolt:com.arcadedb.bolt.BoltProtocolPlugin",
+        "bolt.host": HOST,
+        "bolt.port": port,
+        "txWalFlush": 1,
+    }
+    with closing(ArcadeDB(folder, settings)) as database:
+        database.load(tables)
+        for label in _KEYED:
+            database.index(label, "id", "LONG", "UNIQUE")
+        database.index("Category", "name", "STRING", "NOTUNIQUE")
+        with neo4j.GraphDatabase.driver(f"bolt://{HOST}:{port}", auth=database.login) as driver:
+            yield Target(database, driver, "shop", lambda: process_cpu_s(database.pid))
