@@ -16,6 +16,9 @@ VALIDATION_ROUNDS: Final = 9
 SINGLE_PREPARE_RESPONSE: Final = 9
 """A participant responds to a prepare only once, when its intents are applied."""
 
+DELEGATED_SNAPSHOTS: Final = 9
+"""One server runs the snapshot rounds for the readers of others."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

@@ -32,7 +32,7 @@ HOLD_S_MAX: Final = 2.0
 """The longest that one reader can delay a response."""
 
 Reader = tuple[NodeId, int]
-"""The reading server, and a number that it never reuses."""
+"""The server that runs a round, and a number that it never reuses."""
 
 
 class AckBarrier:

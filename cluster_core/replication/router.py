@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from cluster_core.common.deadlines import within
@@ -154,6 +154,11 @@ class Router:
     def learn(self, group: GroupId, node: NodeId) -> None:
         """Record that ``node`` leads ``group``, which has no local replica."""
         self._hints[group] = node
+
+    def learn_leaders(self, leaders: Mapping[NodeId, list[GroupId]]) -> None:
+        """Record that each server leads its groups."""
+        for node, groups in leaders.items():
+            self._hints.update(dict.fromkeys(groups, node))
 
     def learn_led(self, node: NodeId, groups: list[GroupId]) -> None:
         """Record that ``node`` leads exactly ``groups``."""

@@ -33,6 +33,7 @@ from tests.simulation.schedules.divergence import GROUP, a_changed_byte, damage
 from tests.simulation.schedules.feed import follow
 from tests.simulation.schedules.members import join
 from tests.simulation.schedules.open_transactions import rolled_back
+from tests.simulation.schedules.shared_rounds import read_everywhere
 from tests.simulation.schedules.staging import stage_once
 from tests.simulation.schedules.standby import caught_up, come_to
 from tests.simulation.schedules.steps import (
@@ -71,6 +72,7 @@ async def live(world: World) -> None:
         await node.ask(_commit_large_transactions)
         await _roll_back_updates(node, vertices)
         await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
+    await read_everywhere(world, reads=8)
     await _use_unique_keys(world)
     await world.nodes[0].ask(_violate_a_constraint)
     await world.nodes[0].ask(_drop_a_search_index)

@@ -162,10 +162,7 @@ class Reads:
         """True if results read from ``snapshot`` may be returned; otherwise take a new one."""
         if snapshot.verified is None:
             return not snapshot.is_speculative
-        stands = await self._expiry.watch_shared(snapshot.verified, deadline)
-        if not stands:
-            self.rounds.too_slow()
-        return stands
+        return await self._expiry.watch_shared(snapshot.verified, deadline)
 
     async def at(self, timestamp: Timestamp, deadline: float) -> ReadPoint:
         """A read point for all partitions at ``timestamp``.

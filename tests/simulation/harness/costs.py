@@ -31,7 +31,7 @@ import cluster_core
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.errors import Conflict
 from cluster_core.raft.messages import Message
 from cluster_core.replication import rpc
@@ -41,8 +41,8 @@ from tests.simulation.harness.world import World, play
 __all__ = ["WORKLOADS", "Costs", "Setup", "measure"]
 
 COUNTED_METHODS: Final = {
-    "rounds": (SnapshotRounds, "_ask"),
-    "refusals": (SnapshotRounds, "_take_higher"),
+    "rounds": (SnapshotRunner, "_ask"),
+    "refusals": (SnapshotRunner, "_take_higher"),
 }
 """Methods that are called once for each snapshot round, and once for each refused one."""
 

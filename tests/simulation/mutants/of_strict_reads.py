@@ -13,7 +13,8 @@ import pytest
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.coordinator.read.point_reads import PointReads
 from cluster_core.coordinator.read.read_index import ReadIndex
-from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.coordinator.read.snapshot_responder import SnapshotResponder
+from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.raft import Ready
 from cluster_core.replication.ack_barrier import AckBarrier, Reader
@@ -21,7 +22,6 @@ from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.replica import Replica
-from cluster_core.scan.host import ReadPoint
 from tests.simulation.harness.point_reads import PointReader
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.mutants.of_transactions import reads_at_its_moment
@@ -79,10 +79,10 @@ def ignores_expired_holds(patch: pytest.MonkeyPatch) -> None:
 def ignores_leader_changes_in_a_round(patch: pytest.MonkeyPatch) -> None:
     """A snapshot round does not check at its end that the leaders are unchanged."""
 
-    def whoever_leads(rounds: SnapshotRounds, reader: Reader, _: int) -> bool:
-        return rounds._host.holds.end(reader)
+    def whoever_leads(responder: SnapshotResponder, reader: Reader, _: int) -> bool:
+        return responder._host.holds.end(reader)
 
-    patch.setattr(SnapshotRounds, "_release_here", whoever_leads)
+    patch.setattr(SnapshotResponder, "release", whoever_leads)
 
 
 def streams_an_unverified_snapshot(patch: pytest.MonkeyPatch) -> None:
@@ -99,12 +99,7 @@ def streams_an_unverified_snapshot(patch: pytest.MonkeyPatch) -> None:
 
 def skips_verification_when_idle(patch: pytest.MonkeyPatch) -> None:
     """After several rounds without writes, a round without holds is not verified."""
-
-    async def unchecked(rounds: SnapshotRounds) -> ReadPoint:
-        timestamp = rounds._clock.beyond(rounds._margin(), rounds._lead)
-        return rounds._point(*await rounds._ask(timestamp, 0.0))
-
-    patch.setattr(SnapshotRounds, "_without_holds", unchecked)
+    patch.setattr(SnapshotRunner, "_logs_unchanged", lambda runner, round_: True)
 
 
 def reads_behind_a_snapshot(patch: pytest.MonkeyPatch) -> None:
@@ -277,7 +272,7 @@ MUTANTS = [
     Mutant(
         broken=skips_verification_when_idle,
         area=AREA,
-        rule="a round without holds needs unchanged logs and clocks",
+        rule="a round without holds needs unchanged logs",
         scenario=Everywhere(end_the_quiet_under_a_snapshot, TWO_PARTITIONS),
         checker="schedule",
         within=3,

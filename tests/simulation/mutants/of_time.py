@@ -13,7 +13,8 @@ from cluster_core.common.hlc import COUNTER_BITS, TIMESTAMP_MAX, HybridClock
 from cluster_core.common.ports import Clock
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.coordinator.read.snapshot_responder import SnapshotResponder
+from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.replication import closed_timestamps, confirmed_leaders, mvcc_gc
 from cluster_core.replication.ack_barrier import Reader
@@ -107,24 +108,24 @@ def _applied_here(replica: Replica) -> asyncio.Future[int]:
 def reads_snapshots_too_early(patch: pytest.MonkeyPatch) -> None:
     """A replica reads at T before applying everything that its leader had proposed."""
 
-    def at_once(self: SnapshotRounds, round_: Any, verdict: Any) -> ReadPoint:
-        return ReadPoint(round_.timestamp)
+    def at_once(self: SnapshotRunner, round_: Any, verdict: Any) -> ReadPoint:
+        return ReadPoint(round_.timestamp, {group - 1: 0 for group in verdict})
 
-    patch.setattr(SnapshotRounds, "_point", at_once)
+    patch.setattr(SnapshotRunner, "_point", at_once)
 
 
 def reports_applied_index_as_read_index(patch: pytest.MonkeyPatch) -> None:
     """A leader gives a snapshot its applied index, which omits in-flight entries."""
-    answer = SnapshotRounds._answer_here
+    answer = SnapshotResponder.respond
 
-    def short(self: SnapshotRounds, reader: Reader, timestamp: Timestamp, hold_s: float) -> Any:
+    def short(self: SnapshotResponder, reader: Reader, timestamp: Timestamp, hold_s: float) -> Any:
         given = answer(self, reader, timestamp, hold_s)
         if given is None or not given.indexes:
             return given
         applied = [replica.applied for replica in self._leaders.led]
         return msgspec.structs.replace(given, indexes=applied)
 
-    patch.setattr(SnapshotRounds, "_answer_here", short)
+    patch.setattr(SnapshotResponder, "respond", short)
 
 
 def skips_wait_for_read_index(patch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,8 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import wall_of
-from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.coordinator.read.snapshot_responder import SnapshotResponder
+from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.errors import NoLeader
 from cluster_core.raft import Configuration
 from cluster_core.raft.messages import Heartbeat
@@ -53,7 +54,7 @@ def test_a_snapshot_without_barriers_is_invalidated_by_a_concurrent_write() -> N
 
 def test_a_snapshot_takes_one_round_until_somebody_writes() -> None:
     async def takes_one_round(cluster: KotobaCluster) -> bool:
-        cluster.node.reads.rounds._lead = 300 << 16  # no clock is above it: the logs decide
+        cluster.node.reads.rounds.runner._lead = 300 << 16  # above all clocks: the logs decide
         deadline = asyncio.get_running_loop().time() + 5
         return (await cluster.node.reads.snapshot(deadline)).verified is None
 
@@ -106,10 +107,10 @@ def test_a_snapshot_is_invalidated_by_a_leader_restart() -> None:
 
 
 def test_concurrent_readers_share_a_round(monkeypatch: pytest.MonkeyPatch) -> None:
-    rounds: list[SnapshotRounds] = []
-    ask = SnapshotRounds._ask
+    rounds: list[SnapshotRunner] = []
+    ask = SnapshotRunner._ask
 
-    async def counted(self: SnapshotRounds, timestamp: int, hold_s: float) -> Any:
+    async def counted(self: SnapshotRunner, timestamp: int, hold_s: float) -> Any:
         rounds.append(self)
         return await ask(self, timestamp, hold_s)
 
@@ -121,7 +122,7 @@ def test_concurrent_readers_share_a_round(monkeypatch: pytest.MonkeyPatch) -> No
             found = await asyncio.gather(*(cluster.node.reads.snapshot(deadline) for _ in range(9)))
             return len({snapshot.point.timestamp for snapshot in found})
 
-        monkeypatch.setattr(SnapshotRounds, "_ask", counted)
+        monkeypatch.setattr(SnapshotRunner, "_ask", counted)
         assert await world.nodes[0].ask(look) == 1
         assert len(rounds) == 1
 
@@ -133,15 +134,15 @@ def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Each attempt raises the clocks, and the next attempt picks a timestamp above them."""
-    answer_here = SnapshotRounds._answer_here
+    respond = SnapshotResponder.respond
 
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)
         reader = world.nodes[0]
 
-        def refuse(rounds: SnapshotRounds, asker: Reader, timestamp: int, hold_s: float) -> Any:
-            answer = answer_here(rounds, asker, timestamp, hold_s)
-            if rounds is not reader.cluster.node.reads.rounds and answer is not None:
+        def refuse(self: SnapshotResponder, asker: Reader, timestamp: int, hold_s: float) -> Any:
+            answer = respond(self, asker, timestamp, hold_s)
+            if self._host is not reader.cluster.node.host and answer is not None:
                 return msgspec.structs.replace(answer, clock=timestamp + 1)
             return answer
 
@@ -150,7 +151,7 @@ def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
             with pytest.raises(NoLeader):
                 await cluster.node.reads.rounds.now(deadline)
 
-        monkeypatch.setattr(SnapshotRounds, "_answer_here", refuse)
+        monkeypatch.setattr(SnapshotResponder, "respond", refuse)
         await reader.ask(look)
         for node in world.nodes:
             assert wall_of(node.cluster.node.clock.latest) - node.clock.wall_ms() < 1_000

@@ -15,7 +15,7 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.types import META_GROUP, Digest
-from cluster_core.coordinator.read.snapshot_rounds import QUIET_ROUNDS
+from cluster_core.coordinator.read.snapshot_runner import QUIET_ROUNDS
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.raft import Role
@@ -46,12 +46,14 @@ __all__ = [
     "change_leaders_under_a_stream",
     "dawdle_with_a_snapshot",
     "end_the_quiet_under_a_snapshot",
+    "prolong_next_round",
     "read_above_a_snapshot",
     "read_by_an_old_leader",
     "read_what_is_being_resolved",
     "read_what_was_promised",
     "read_where_a_voter_has_left",
     "stands",
+    "until_quiet",
     "write_above_a_snapshot",
 ]
 
@@ -164,8 +166,8 @@ async def change_leaders_under_a_snapshot(
     assert late not in (old, reader, new)
     late.clock.offset_ms = min(node.clock.offset_ms for node in world.nodes) - 200
     await asyncio.sleep(1)  # from now on it follows the others' clocks
-    reader.cluster.node.reads.rounds.too_slow()  # lengthens the holds enough for these steps
-    reader.cluster.node.reads.rounds.too_slow()
+    reader.cluster.node.reads.rounds.runner.too_slow()  # lengthens the holds enough for these steps
+    reader.cluster.node.reads.rounds.runner.too_slow()
     deaf = [(node.address, late.address) for node in world.nodes if node is not late]
     for way in ((reader.address, new.address), *deaf):
         world.network.cut(*way, hold=True)
@@ -208,6 +210,21 @@ async def _read_streamed(node: SimNode, one: Digest, other: Digest) -> list[Any]
     return await node.ask(first_row)
 
 
+async def until_quiet(node: SimNode, *vertices: Digest) -> None:
+    """Read until the next round of ``node`` takes no holds."""
+    runner = node.cluster.node.reads.rounds.runner
+    for _ in range(10 * QUIET_ROUNDS):
+        if runner._quiet < QUIET_ROUNDS:
+            assert await read(node, *vertices) == [0] * len(vertices)
+    assert runner._quiet == QUIET_ROUNDS, "it is never quiet"
+
+
+def prolong_next_round(node: SimNode) -> None:
+    """Put the next round of ``node`` ahead of all clocks, and let it last a second."""
+    runner = node.cluster.node.reads.rounds.runner
+    runner._lead, runner._hold_s = 20 * AHEAD, 1.0
+
+
 async def end_the_quiet_under_a_snapshot(world: World) -> None:
     """Two ordered writes arrive during a snapshot that takes no holds on an idle cluster.
 
@@ -218,12 +235,8 @@ async def end_the_quiet_under_a_snapshot(world: World) -> None:
     (one, first), (other, second) = (await at_home(world)).items()
     (reader, _), (late, replica) = leading(world, one), leading(world, other)
     assert late is not reader
-    rounds = reader.cluster.node.reads.rounds
-    for _ in range(10 * QUIET_ROUNDS):
-        if rounds._quiet < QUIET_ROUNDS:
-            assert await read(reader, first, second) == [0, 0]
-    assert rounds._quiet == QUIET_ROUNDS, "it is never quiet"
-    rounds._lead, rounds._hold_s = 20 * AHEAD, 1.0  # ahead of all clocks, with a long hold
+    await until_quiet(reader, first, second)
+    prolong_next_round(reader)
     deaf = [(node.address, late.address) for node in world.nodes if node is not late]
     for way in deaf:
         world.network.cut(*way, hold=True)
@@ -251,10 +264,10 @@ def stands(
     """
 
     async def read(cluster: KotobaCluster) -> bool:
-        rounds = cluster.node.reads.rounds
-        round_, _ = await rounds._ask(cluster.node.clock.beyond(AHEAD, AHEAD), 1.0)
+        runner = cluster.node.reads.rounds.runner
+        round_, _ = await runner._ask(cluster.node.clock.beyond(AHEAD, AHEAD), 1.0)
         await meanwhile()
-        return await rounds._release(round_)
+        return await runner._release(round_)
 
     return read
 
