@@ -53,7 +53,13 @@ class Codec(Generic[_T]):
     @staticmethod
     def unsigned(size: int) -> Codec[int]:
         """A big-endian integer of ``size`` bytes."""
-        return Codec(lambda value: value.to_bytes(size), int.from_bytes)
+
+        def decode(body: bytes) -> int:
+            if len(body) > size:
+                raise msgspec.ValidationError(f"an integer has more than {size} bytes")
+            return int.from_bytes(body)
+
+        return Codec(lambda value: value.to_bytes(size), decode)
 
 
 EMPTY: Final[Codec[None]] = Codec(lambda _: b"", lambda _: None)
