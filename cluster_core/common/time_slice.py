@@ -66,18 +66,19 @@ def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
 
 def in_slices(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
     """Like :func:`in_chunks`, and yield to the event loop between chunks: for one chunk, never."""
-    return _Slices(in_chunks(items, size))
+    return _Slices(iter(items), size)
 
 
 class _Slices(AsyncIterator[list[T]]):
     """Not a generator, which asyncio would have to close in a task if its loop is left early."""
 
-    def __init__(self, chunks: Iterator[list[T]]) -> None:
-        self._chunks = chunks
+    def __init__(self, items: Iterator[T], size: int) -> None:
+        self._items = items
+        self._size = size
         self._is_first = True
 
     async def __anext__(self) -> list[T]:
-        if (chunk := next(self._chunks, None)) is None:
+        if not (chunk := list(islice(self._items, self._size))):
             raise StopAsyncIteration
         if not self._is_first:
             await asyncio.sleep(0)

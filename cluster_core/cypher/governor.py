@@ -25,6 +25,8 @@ __all__ = ["CLAIM_BYTES", "FairScheduler", "ResourceGovernor"]
 
 TURN_WORK: Final = 20_000
 """The work budget of one event-loop iteration. A unit of work is about a microsecond."""
+_CARRIED_WORK_MAX: Final = 1_000
+"""So little is carried into the next iteration, which saves a small statement an iteration."""
 REST_SHARE: Final = 0.5
 """Idle time as a share of the preceding work. A write needs a dozen iterations, not just one."""
 CLAIM_BYTES: Final = 256 << 10
@@ -43,7 +45,7 @@ class FairScheduler:
         self._rested = asyncio.Event()
 
     def count(self, work: int) -> None:
-        if not self._work and work:
+        if self._work <= _CARRIED_WORK_MAX < self._work + work:
             asyncio.get_running_loop().call_soon(self._end)
         self._work += work
         self.is_used_up = self._work > TURN_WORK

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.common.versions import SEGMENTS
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -53,12 +53,11 @@ class Deletion:
         given, touched = list(elements), self._changes.touched
         await self._elements.load(filter(self._needs_record, given))
         nodes: dict[EntityId, None] = {}
-        for some in in_chunks(given, PAUSE_AFTER):
+        async for some in in_slices(given, PAUSE_AFTER):
             for element in some:
                 self._changes.delete(element)
                 if type(element) is Node and element.id in touched:
                     nodes[element.id] = None
-            await asyncio.sleep(0)
         if not detach:
             self._undetached += nodes
             return

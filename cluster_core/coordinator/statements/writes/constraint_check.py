@@ -6,12 +6,11 @@ the authority: they check every write at the commit.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.graph.indexes.constraints import constraints_by_label, is_satisfied, violation
@@ -29,9 +28,10 @@ async def check_constraints(
 ) -> None:
     """Raise ConstraintViolated if one of the live, loaded ``elements`` violates a constraint."""
     labels = {label for element in elements for label in _labels_of(element)}
-    constraints = constraints_by_label(catalog.cache().on(labels))
+    if not (constraints := constraints_by_label(catalog.cache().on(labels))):
+        return
     dropped: set[int] = set()
-    for some in in_chunks(elements, _ELEMENTS_PER_TURN) if constraints else ():
+    async for some in in_slices(elements, _ELEMENTS_PER_TURN):
         for element in some:
             properties, is_edge = element.properties or {}, isinstance(element, Relationship)
             for one in (it for label in _labels_of(element) for it in constraints.get(label, ())):
@@ -41,7 +41,6 @@ async def check_constraints(
                     if await catalog.current(one, deadline):  # the local catalog may be stale
                         raise violation(one, digest_of(element), properties)
                     dropped.add(one.id)
-        await asyncio.sleep(0)
 
 
 def _labels_of(element: Element) -> Sequence[str]:

@@ -7,12 +7,11 @@ one of them has taken its key again since the snapshot.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES, Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import identity_of
@@ -64,13 +63,12 @@ class EdgeUniqueness:
         edges = [one for one in elements if type(one) is Relationship]
         definitions = {one.id: one for one in self._catalog.cache().on({it.type for it in edges})}
         indexes = edge_indexes(definitions.values())
-        for some in in_chunks(edges, _EDGES_PER_TURN) if indexes else ():
+        async for some in in_slices(edges if indexes else (), _EDGES_PER_TURN):
             for key, existing in await self._duplicates(some, indexes):
                 index = definitions.pop(index_of(key), None)
                 # The local catalog may be stale.
                 if index and await self._catalog.current(index, self._snapshot_reader.deadline):
                     raise duplicate_edge(existing, index, self._claims[key].properties)
-            await asyncio.sleep(0)
         return indexes
 
     async def _duplicates(

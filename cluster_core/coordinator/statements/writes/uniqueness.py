@@ -7,13 +7,12 @@ also detects duplicates that concurrent transactions created.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
@@ -58,13 +57,12 @@ class UniquenessCheck:
             return  # without taking a snapshot
         definitions = {one.id: one for one in await self._snapshot_reader.indexes_on(labels)}
         indexes = unique_indexes(definitions.values())
-        for some in in_chunks(nodes, _NODES_PER_TURN):
+        async for some in in_slices(nodes, _NODES_PER_TURN):
             if duplicate := await self._find_duplicate(some, indexes):
                 key, owner = duplicate
                 error = key_taken(owner, definitions[index_of(key)])
                 name_duplicate(error, [self._claims[key]])
                 raise error
-            await asyncio.sleep(0)
 
     async def _find_duplicate(
         self, nodes: Sequence[Node], indexes: UniqueIndexes
