@@ -70,14 +70,17 @@ class UniquenessCheck:
         """A key of ``nodes`` that another node has too, and that node."""
         unclaimed: list[UniqueKey] = []
         for node in nodes:
+            record = node.record
+            # Under a ready index, a node owns the keys that it has in the snapshot.
+            owned = unique_keys(indexes, record.labels, record.properties) if record else ()
             for key in sorted(_keys_of(node, indexes)):
                 holder = self._claims.get(key)
                 self._claims[key] = node
-                if holder is None:
+                if holder is None and key not in owned:
                     unclaimed.append(key)
-                elif holder is not node and key in _keys_of(holder, indexes):
+                elif holder and holder is not node and key in _keys_of(holder, indexes):
                     return key, self._digest_of(holder)
-        owners = await self._snapshot_reader.peek_owners(unclaimed)
+        owners = await self._snapshot_reader.peek_owners(unclaimed) if unclaimed else []
         for key, owner in zip(unclaimed, owners, strict=True):
             # An owner that this transaction has changed keeps the key only if it claims it.
             if owner is not None and id_of(owner) not in self._changes.touched:
