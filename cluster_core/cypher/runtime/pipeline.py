@@ -87,7 +87,11 @@ class Stage:
     """The stage needs no more input."""
     kept_bytes: int = 0
     rows_max: int = BATCH
-    """The longest batch that the stage accepts."""
+    """The longest batch that the stage accepts; at least ``BATCH``."""
+
+    def expressions(self) -> Iterable[_Expression]:
+        """Return the expressions that the stage evaluates on vectors."""
+        return ()
 
     def accept(self, batch: Batch) -> Batches:
         return self.feed(batch.rows())
@@ -134,11 +138,6 @@ class BatchStage(Stage):
     """
 
     rows_max: int = VECTOR_ROWS
-
-    def limit_batches(self, expressions: Iterable[_Expression]) -> None:
-        """Take short batches if an expression makes Python objects, which may be large."""
-        if not all(it.is_vectorized for it in expressions):
-            self.rows_max = BATCH
 
 
 @dataclass(kw_only=True)
@@ -291,7 +290,7 @@ async def flow_batches(
     seed, passing = _seed(pipeline, given), run.passing_bytes
     stages = {index: operator.open(run=run, seed=seed) for index, operator in enumerate(pipeline)}
     unfinished = [index for index in reversed(stages) if stages[index].is_blocking]
-    stack = [(0, _fed(stages[0], given), passing)]
+    stack = [(0, _fed(stages[0], given, len(given)), passing)]
     each_bytes, ended = row_bytes(seed), 0
     try:
         while stack or unfinished:
@@ -302,25 +301,33 @@ async def flow_batches(
                     ended += 1
                 stack.append((index, stages[index].finish(), passing))
             index, batches, passing_before = stack[-1]
-            if run.profile is None:
-                output = await anext(batches, None)
+            output = await (
+                anext(batches, None)
+                if run.profile is None
+                else _profiled(batches, run, run.profile, pipeline[index])
+            )
+            rows = 0 if output is None else len(output)
+            if type(output) is ColumnBatch:
+                run.work += 10 * _STEP_WORK + rows // _VECTOR_ROWS_PER_WORK
+                size = rows * _VECTOR_ROW_BYTES
             else:
-                output = await _profiled(batches, run, run.profile, pipeline[index])
-            batch = RowBatch(output) if isinstance(output, list) else output
-            work, size = _cost_of(batch, each_bytes)
-            run.work += work
+                run.work += _STEP_WORK + rows * (1 + each_bytes // 512)
+                size = rows * each_bytes
             if run.work > PAUSE_AFTER:
                 await run.pause()
-            if batch is None:
+            if output is None:
                 stack.pop()
                 run.passing_bytes = passing_before
                 if stages[index].satisfied:
                     await _close(stack)
-            elif size and index + 1 == len(pipeline):
-                yield batch
             elif size:
-                stack.append((index + 1, _fed(stages[index + 1], batch), run.passing_bytes))
-                run.take(passing=0 if batch is given else size)
+                batch = RowBatch(output) if isinstance(output, list) else output
+                if index + 1 == len(pipeline):
+                    yield batch
+                    continue
+                stack.append((index + 1, _fed(stages[index + 1], batch, rows), run.passing_bytes))
+                if batch is not given:
+                    run.take(passing=size)
                 given = batch
     finally:
         await _close(stack)
@@ -332,27 +339,17 @@ def _seed(pipeline: Pipeline, batch: Batch) -> Row:
     """Return the first row. Stages that treat rows independently need only its length."""
     if isinstance(batch, ColumnBatch) and all(it.stage.by_row for it in pipeline):
         return [None] * batch.width
-    return batch.slice(0, 1).rows()[0].copy()
+    return (batch if type(batch) is RowBatch else batch.slice(0, 1)).rows()[0].copy()
 
 
-def _cost_of(batch: Batch | None, each_bytes: int) -> tuple[int, int]:
-    """Return the work of producing ``batch``, and its size in bytes."""
-    rows = 0 if batch is None else len(batch)
-    if type(batch) is ColumnBatch:
-        return 10 * _STEP_WORK + rows // _VECTOR_ROWS_PER_WORK, rows * _VECTOR_ROW_BYTES
-    return _STEP_WORK + rows * (1 + each_bytes // 512), rows * each_bytes
-
-
-def _fed(stage: Stage, batch: Batch) -> Batches:
-    return (
-        stage.accept(batch)
-        if len(batch) <= min(stage.rows_max, BATCH)
-        else _in_slices(stage, batch)
-    )
+def _fed(stage: Stage, batch: Batch, rows: int) -> Batches:
+    return stage.accept(batch) if rows <= BATCH else _in_slices(stage, batch)
 
 
 async def _in_slices(stage: Stage, batch: Batch) -> Batches:
     run, begin = stage.run, 0
+    if not all(it.is_vectorized for it in stage.expressions()):
+        stage.rows_max = BATCH  # it makes Python objects, which may be large
     while begin < len(batch) and not stage.satisfied:
         is_whole = not begin and len(batch) <= stage.rows_max
         part = batch if is_whole else batch.slice(begin, begin + stage.rows_max)

@@ -62,13 +62,14 @@ class Group(BatchStage, BlockingStage):
 
     def __post_init__(self) -> None:
         calls = [it for _, it in self.aggregations if isinstance(it, AggregateCall)]
-        self.limit_batches(
-            [*(it for _, it in self.keys), *(a for it in calls for a in it.arguments)]
-        )
         keep = self.keeper()
         self.grouper = Grouper(len(self.keys), keep, counts_values=False)
         self.states = [self._state(it, keep) for _, it in self.aggregations]
         self.seen = {id(it): Grouper(1 + bool(self.keys), keep) for it in calls if it.distinct}
+
+    def expressions(self) -> list[Evaluator]:
+        calls = [it for _, it in self.aggregations if isinstance(it, AggregateCall)]
+        return [*(it for _, it in self.keys), *(a for it in calls for a in it.arguments)]
 
     def _state(self, aggregation: Aggregation, keep: Keep) -> State:
         if isinstance(aggregation, AggregateCall):

@@ -34,8 +34,8 @@ class Filter(BatchStage):
     proven: int | None = None
     """The slot that is true in a batch if the scan before has applied the condition exactly."""
 
-    def __post_init__(self) -> None:
-        self.limit_batches([self.condition])
+    def expressions(self) -> list[Evaluator]:
+        return [self.condition]
 
     async def accept(self, batch: Batch) -> Batches:
         if self.proven is not None and batch.slice(0, 1).rows()[0][self.proven]:
@@ -58,8 +58,8 @@ class PatternFilter(BatchStage):
     last: bool
     """The rows that pass are complete matches."""
 
-    def __post_init__(self) -> None:
-        self.limit_batches(self.conditions)
+    def expressions(self) -> list[Evaluator]:
+        return self.conditions
 
     async def accept(self, batch: Batch) -> Batches:
         for condition in self.conditions:
@@ -92,8 +92,8 @@ class PatternFilter(BatchStage):
 class Project(BatchStage):
     values: list[tuple[int, Evaluator]]
 
-    def __post_init__(self) -> None:
-        self.limit_batches(evaluator for _, evaluator in self.values)
+    def expressions(self) -> list[Evaluator]:
+        return [evaluator for _, evaluator in self.values]
 
     async def accept(self, batch: Batch) -> Batches:
         for slot, evaluator in self.values:

@@ -80,8 +80,8 @@ class Sort(BatchStage, BlockingStage):
     runs: list[list[tuple[Any, ...]]] = field(default_factory=list)
     """The sorted runs of the key that is being ranked."""
 
-    def __post_init__(self) -> None:
-        self.limit_batches(key for key, _ in self.keys)
+    def expressions(self) -> list[Evaluator]:
+        return [key for key, _ in self.keys]
 
     async def accept(self, batch: Batch) -> Batches:
         _, end = self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
