@@ -305,11 +305,16 @@ class _GraphPlanner:
         row_by_row = find.by_index is not None and any(
             it.needs and it.property in find.by_index.properties for it in find.compared
         )
-        exact = None
-        if find.link is None and find.by_index is None and 0 < len(find.compared) <= _PUSHED_MAX:
-            exact = self.builder.statement.slot()
-            self.pushed = exact, {it.condition for it in find.compared if not it.needs}
+        exact = None if row_by_row else self._exact_flag(find)
         return partial(scans.Scan, find.slot, self._scan_spec(find), first, row_by_row, exact=exact)
+
+    def _exact_flag(self, find: Find) -> int | None:
+        """Return the slot by which a scan may tell the next filter that it has done its work."""
+        if find.link is not None or not 0 < len(find.compared) <= _PUSHED_MAX:
+            return None
+        exact = self.builder.statement.slot()
+        self.pushed = exact, {it.condition for it in find.compared if not it.needs}
+        return exact
 
     @property
     def _first(self) -> int:
@@ -605,7 +610,8 @@ class _CachedGraphPlanner(_GraphPlanner):
         store_rows_max = 0 if find.link else self._store_rows_max(find)
         spec = self._scan_spec(find)
         options = self._first_batch, row_by_row, indexed, store_rows_max, self._order_tag()
-        return partial(CachedScan, find.slot, spec, *options)
+        exact = None if row_by_row else self._exact_flag(find)
+        return partial(CachedScan, find.slot, spec, *options, exact=exact)
 
     def _has_order(self, find: Find, name: str) -> bool:
         is_keyed = any(it.operator in ("eq", "in") for it in find.compared)

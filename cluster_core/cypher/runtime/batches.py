@@ -17,6 +17,7 @@ import numpy as np
 from cluster_core.columns.arrays import Array
 from cluster_core.cypher.runtime.context import Row, Rows
 from cluster_core.cypher.runtime.vectors import Objects, Scalar, Vector, concatenated
+from cluster_core.cypher.values import Datum
 
 __all__ = ["Batch", "ColumnBatch", "RowBatch", "joined"]
 
@@ -33,6 +34,10 @@ class Batch(ABC):
 
     @abstractmethod
     def column(self, slot: int) -> Vector: ...
+
+    @abstractmethod
+    def first(self, slot: int) -> Datum:
+        """Return a value of the first row."""
 
     @abstractmethod
     def set(self, slot: int, vector: Vector) -> None: ...
@@ -74,6 +79,9 @@ class RowBatch(Batch):
 
     def column(self, slot: int) -> Objects:
         return Objects([row[slot] for row in self._rows])
+
+    def first(self, slot: int) -> Datum:
+        return self._rows[0][slot]
 
     def set(self, slot: int, vector: Vector) -> None:
         for row, value in zip(self._rows, vector.values(), strict=True):
@@ -161,6 +169,10 @@ class ColumnBatch(Batch):
             self._columns[slot] = pending[0].take(pending[1].resolved())
         vector = self._columns.get(slot)
         return Scalar(None, self._length) if vector is None else vector
+
+    def first(self, slot: int) -> Datum:
+        vector = self.column(slot)
+        return vector.value if type(vector) is Scalar else vector.take(np.arange(1)).values()[0]
 
     def set(self, slot: int, vector: Vector) -> None:
         assert len(vector) == self._length

@@ -6,6 +6,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
 from cluster_core.graph.model.values import INT_MAX
 from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
@@ -114,3 +115,9 @@ async def test_a_join_by_value_reads_only_its_matches(node):
 async def test_profile_has_the_time_of_each_operator(node):
     steps = await plan_of(node, "PROFILE MATCH (n:N)-[:NEXT]->(m) RETURN m.id % 3, count(*)")
     assert all(step.time_ms > 0 for step in steps)
+
+
+async def test_a_lookup_tells_apart_integers_with_one_float_key(node, monkeypatch):
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    await rows_of(node, "MATCH (n:N) RETURN n.id ORDER BY n.wide LIMIT 1")  # builds the index
+    assert await rows_of(node, "MATCH (n:N {wide: $wide}) RETURN n.id", wide=BIG - 5) == [[5]]

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import pairwise
 from types import NoneType
@@ -41,6 +41,11 @@ _KEYED: Final = frozenset((int, float, str, NoneType))
 _BOUNDS: Final = {"ge": 0, "gt": 0, "le": 1, "lt": 1}
 _RANGE_SHARE: Final = 8
 """A range of more than one in so many rows is scanned instead, which reads memory in order."""
+_EXACT_FLOAT_MAX: Final = 2**53
+"""From here on, several integers have the same key."""
+
+_Lookup = tuple[str, list[Datum]]
+"""A property, and the keys to look up in its value index."""
 
 
 def _table(view: GraphView, of: Of) -> Table:
@@ -85,6 +90,11 @@ def _keys_of(comparison: Comparison) -> list[Datum] | None:
     return list(dict.fromkeys(float(it) if type(it) is int else it for it in values))
 
 
+def _are_exact(keys: list[Datum]) -> bool:
+    """Return True if a value index lists only the nodes that have one of these values."""
+    return all(type(it) is not float or abs(it) < _EXACT_FLOAT_MAX for it in keys)
+
+
 def _range_of(comparisons: Sequence[Comparison], name: str) -> tuple[float, float] | None:
     """Return inclusive bounds for a property, if it is compared with numbers."""
     bounds: tuple[list[float], list[float]] = ([], [])
@@ -109,43 +119,54 @@ class CachedScan(BatchStage):
     """The most matches that are read through the store's index; 0 if it has none that applies."""
     order_tag: int | None
     """A free slot, if the order of the input rows is kept."""
+    exact: int | None = field(default=None, kw_only=True)
+    """The slot that is set to true if a value index finds exactly the matches of ``spec``."""
 
     def __post_init__(self) -> None:
         self.sizes = self.run.graph.sizes(self.first)
 
     async def accept(self, batch: Batch) -> Batches:
         for part in batch.slices(1 if self.row_by_row else len(batch)):
-            search, _ = await self.spec.search(self.run, part.slice(0, 2).rows())
+            search, is_exact = await self.spec.search(self.run, part.slice(0, 2).rows())
             if search is None:
                 continue
             where = search.where
             given = where.conditions if isinstance(where, AllOf) else (where,)
             comparisons = [it for it in given if isinstance(it, Comparison)]
-            if (stored := await self._from_store(search, comparisons)) is not None:
+            lookup = self._lookup(comparisons)
+            if (stored := await self._from_store(search, comparisons, lookup)) is not None:
                 for row in part.slices(1):
                     for rows in paired(self.slot, [(row.rows()[0], stored)]):
                         yield rows
                 continue
             self.run.graph.reads.search(search.of == "nodes", search.labels, where)
-            found = partial(self.found, search=search, comparisons=comparisons)
-            outputs = in_input_order(self.run, part.columnar(), self.order_tag, found)
+            columns = part.columnar()
+            if self.exact is not None:
+                is_exact &= len(comparisons) == 1 and lookup is not None and _are_exact(lookup[1])
+                columns.set(self.exact, Scalar(is_exact, len(columns)))
+            found = partial(self.found, search=search, comparisons=comparisons, lookup=lookup)
+            outputs = in_input_order(self.run, columns, self.order_tag, found)
             async with aclosing(outputs):
                 async for output in outputs:
                     yield output
 
-    def _lookup(self, comparisons: list[Comparison]) -> tuple[str, list[Datum]] | None:
-        keyed = [(it.property, keys) for it in comparisons if (keys := _keys_of(it)) is not None]
-        if self.spec.of != "nodes":
-            return None
-        return min(keyed, key=lambda it: it[0] not in self.indexed, default=None)
+    def _lookup(self, comparisons: list[Comparison]) -> _Lookup | None:
+        """Choose the comparison to look up, preferably one that has a declared index."""
+        chosen = None
+        for it in comparisons if self.spec.of == "nodes" else ():
+            if (keys := _keys_of(it)) is not None:
+                if it.property in self.indexed:
+                    return it.property, keys
+                chosen = chosen or (it.property, keys)
+        return chosen
 
     async def _from_store(
-        self, search: Search, comparisons: list[Comparison]
+        self, search: Search, comparisons: list[Comparison], lookup: _Lookup | None
     ) -> list[Element] | None:
         """Return the matches if the store's index is the better way to them, and they are few."""
         if not self.store_rows_max or not comparisons:
             return None
-        if (lookup := self._lookup(comparisons)) is not None:
+        if lookup is not None:
             name, keys = lookup
             if self.run.graph.probe_index(search.labels, name) or len(keys) > self.store_rows_max:
                 return None
@@ -160,15 +181,21 @@ class CachedScan(BatchStage):
         return found
 
     async def found(
-        self, rows: ColumnBatch, search: Search, comparisons: list[Comparison]
+        self,
+        rows: ColumnBatch,
+        search: Search,
+        comparisons: list[Comparison],
+        lookup: _Lookup | None,
     ) -> AsyncGenerator[Batch, None]:
-        for numbers in await self._candidates(search, comparisons):
+        for numbers in await self._candidates(search, comparisons, lookup):
             for output in self.product(rows, numbers):
                 yield output
 
-    async def _candidates(self, search: Search, comparisons: list[Comparison]) -> Iterator[Array]:
+    async def _candidates(
+        self, search: Search, comparisons: list[Comparison], lookup: _Lookup | None
+    ) -> Iterator[Array]:
         view = self.run.graph
-        if (lookup := self._lookup(comparisons)) is not None:
+        if lookup is not None:
             index = await view.index(search.labels, lookup[0])
             return (numbers for _, numbers in _equal_to(view, index, lookup[1], self.sizes))
         for name in self.indexed if search.of == "nodes" else ():
@@ -206,7 +233,11 @@ class OrderedCachedScan(CachedScan):
     presorted: int
 
     async def found(
-        self, rows: ColumnBatch, search: Search, comparisons: list[Comparison]
+        self,
+        rows: ColumnBatch,
+        search: Search,
+        comparisons: list[Comparison],
+        lookup: _Lookup | None,
     ) -> AsyncGenerator[Batch, None]:
         view, name = self.run.graph, self.wanted.property
         index = await view.index(search.labels, name)

@@ -38,7 +38,7 @@ class Filter(BatchStage):
         return [self.condition]
 
     async def accept(self, batch: Batch) -> Batches:
-        if self.proven is not None and batch.slice(0, 1).rows()[0][self.proven]:
+        if self.proven is not None and batch.first(self.proven):
             yield batch
             return
         yield passing(batch, await self.condition.vector(self.run, batch))
