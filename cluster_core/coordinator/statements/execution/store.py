@@ -110,13 +110,8 @@ class SnapshotStore:
         self._effects = Effects()
         """Effects of the current statement other than those in the write buffer."""
         self._scanned_before = 0
+        self._has_eager_constraints = eager_constraints
         self._attach(snapshot_reader)
-        self._uniqueness = (
-            UniquenessCheck(snapshot_reader, self.changes, self.digest_of)
-            if eager_constraints
-            else None
-        )
-        self._edge_uniqueness = self.edge_uniqueness() if eager_constraints else None
 
     def edge_uniqueness(self) -> EdgeUniqueness:
         """Return a new check of the relationships in the write buffer."""
@@ -140,13 +135,20 @@ class SnapshotStore:
         self.changes = WriteBuffer(
             self._elements, limits, self._context.router.cluster_version, allowed=writes
         )
-        self.cids = CidAssigner(
-            self.changes, self._origin, limits, self._context.reads.partition_count
-        )
         self._overlay = WriteOverlay(
             snapshot_reader, self._elements, self.changes, self._context.sampler, limits
         )
-        self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
+        self._cids: CidAssigner | None = None
+        self._deletion: Deletion | None = None
+        self._checks: tuple[UniquenessCheck, EdgeUniqueness] | None = None
+
+    @property
+    def cids(self) -> CidAssigner:
+        """Created on first use, like the other state that only writes need."""
+        if self._cids is None:
+            limits, partition_count = self._context.limits, self._context.reads.partition_count
+            self._cids = CidAssigner(self.changes, self._origin, limits, partition_count)
+        return self._cids
 
     @property
     def scanned(self) -> int:
@@ -265,7 +267,7 @@ class SnapshotStore:
         await self._elements.load(elements)
 
     def digest_of(self, element: Element) -> Digest:
-        return self.cids.digest_of(element)
+        return self.cids.digest_of(element) if element.record is None else element.record.digest
 
     @contextmanager
     def without_keeping(self) -> Iterator[None]:
@@ -297,6 +299,8 @@ class SnapshotStore:
         self.changes.set_labels(node, add, remove)
 
     async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
+        if self._deletion is None:
+            self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
         await self._deletion.delete(elements, detach=detach)
 
     # CALL { … } IN TRANSACTIONS.
@@ -385,21 +389,36 @@ class SnapshotStore:
 
     async def finish(self) -> Effects:
         """End a statement and return its effects. Raises StillConnected or a constraint's error."""
-        self._effects.relationships_deleted += await self._deletion.finish()
+        if self._deletion is not None:
+            self._effects.relationships_deleted += await self._deletion.finish()
         effects, self._effects = self._effects, Effects()
         if self.changes.touched:
-            await self.load(self.cids.unread_ends())
-            if self._uniqueness is not None:
-                catalog, deadline = self._context.indexes, self.snapshot_reader.deadline
-                await check_constraints(self.changes.changed(), catalog, self.digest_of, deadline)
-                await self._uniqueness.check_statement(catalog)
-            if self._edge_uniqueness is not None:
-                await self._edge_uniqueness.check(self.changes.changed())
+            if ends := self.cids.unread_ends():
+                await self.load(ends)
+            if self._has_eager_constraints:
+                await self._check_constraints()
             effects.add(await self.changes.take_effects())
         return effects
 
+    async def _check_constraints(self) -> None:
+        reader, catalog, changed = (
+            self.snapshot_reader,
+            self._context.indexes,
+            self.changes.changed(),
+        )
+        if self._checks is None:
+            self._checks = (
+                UniquenessCheck(reader, self.changes, self.digest_of),
+                self.edge_uniqueness(),
+            )
+        await check_constraints(changed, catalog, self.digest_of, reader.deadline)
+        await self._checks[0].check(changed, catalog)
+        await self._checks[1].check(changed)
+
     async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:
         """Return ``rows`` with their elements loaded, and isolated from later changes."""
+        if len(rows) <= PAGE_MAX and are_scalars(rows):
+            return rows
         most, before = self._context.limits.query_bytes_max, self.snapshot_reader.loaded_bytes
         presented: list[list[Datum]] = []
         copies: dict[int, Element] = {}
@@ -419,7 +438,7 @@ class SnapshotStore:
         """Copy the elements of a result. A read-only store needs no copies."""
         for number, element in enumerate(elements, 1):
             if self.snapshot_reader.read_tracker is None:
-                self.cids.digest_of(element)  # raises if it was deleted
+                self.digest_of(element)  # raises if it was deleted
             elif id(element) not in copies:
                 copies[id(element)] = element_of(self.cids.record_of(element))
             if number % (CREATIONS_PER_TURN if is_new(element) else PAGE_MAX) == 0:

@@ -48,9 +48,9 @@ class UniquenessCheck:
         self._claims: dict[UniqueKey, Node] = {}
         """The last changed node that had each key. It may have lost the key since."""
 
-    async def check_statement(self, catalog: IndexTable) -> None:
-        """Raise AlreadyExists if the current statement left a duplicate under a ready index."""
-        nodes = [one for one in self._changes.changed() if isinstance(one, Node)]
+    async def check(self, elements: Iterable[Element], catalog: IndexTable) -> None:
+        """Raise AlreadyExists if one of ``elements`` is a duplicate under a ready index."""
+        nodes = [one for one in elements if isinstance(one, Node)]
         written = {label for node in nodes for label in node.labels or ()}
         labels = [one.label for one in catalog.ready_on(written) if one.unique]
         if not labels:
