@@ -54,8 +54,8 @@ class IndexCache:
 
     def on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """Return the definitions on ``labels`` in id order."""
-        ids = {index for label in labels for index in self._by_label.get(label, ())}
-        return [self.by_id[index] for index in sorted(ids)]
+        ids: set[int] = set().union(*filter(None, map(self._by_label.get, labels)))
+        return list(map(self.by_id.__getitem__, sorted(ids)))
 
     def maintained(self) -> tuple[Indexes, UniqueIndexes]:
         """Return the indexes that writes maintain. Later changes do not affect the result."""

@@ -195,8 +195,11 @@ class IndexTable:
 
     def ready_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """Return the indexes on ``labels`` that reads may use at or above their ``since``."""
-        ready = (one for one in self.cache().on(labels) if one.state is IndexState.READY)
-        return [one for one in ready if has_node_keys(one) or not is_constraint(one)]
+        return [
+            one
+            for one in self.cache().on(labels)
+            if one.state is IndexState.READY and (has_node_keys(one) or not is_constraint(one))
+        ]
 
     def scannable_on(self, labels: Iterable[str]) -> list[IndexDefinition]:
         """As :meth:`ready_on`, without unique indexes, which have no order."""

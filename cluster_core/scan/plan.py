@@ -51,6 +51,7 @@ __all__ = [
     "Where",
     "WhereSize",
     "check_query",
+    "check_where",
 ]
 
 Direction = Literal["out", "in", "both"]
@@ -247,7 +248,16 @@ Problem = tuple[str, str]
 
 def check_query(query: Query, limits: LimitConfig) -> None:
     """Raise InvalidRequest, listing every problem and its location, if ``query`` is invalid."""
-    if found := list(_problems(query, limits)):
+    _refuse(list(_problems(query, limits)))
+
+
+def check_where(where: Where | None) -> None:
+    """As :func:`check_query`, for a condition alone."""
+    _refuse(list(_check_where("where", where)))
+
+
+def _refuse(found: list[Problem]) -> None:
+    if found:
         problems = [{"where": where, "why": why} for where, why in found]
         detail = "; ".join(f"{p['where']}: {p['why']}" for p in problems[:5])
         raise InvalidRequest(detail, errors=problems)

@@ -20,6 +20,7 @@ from cluster_core.common.deadlines import Milliseconds, in_ms
 from cluster_core.common.ports import DATA
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import (
+    FIRST_PARTITION_GROUP,
     ID_BYTES,
     META_GROUP,
     GroupId,
@@ -78,15 +79,19 @@ class ChangeCursor:
 
     def is_valid(self) -> bool:
         """Return False if the epoch or the mode of a local replica has changed."""
-        return self._first_epoch == self._epoch() and all(
-            replica.mode.turn <= self.states[partition_of_group(group)].turn
-            for group, replica in self._host.replicas.items()
-            if group != META_GROUP
-        )
+        for group, replica in self._host.replicas.items():  # every cached statement runs this
+            turn = replica.mode.turn
+            if (
+                turn
+                and group != META_GROUP
+                and turn > self.states[group - FIRST_PARTITION_GROUP].turn
+            ):
+                return False
+        return self._first_epoch == self._epoch()
 
     def is_continued_by(self, states: dict[Partition, PartitionState]) -> bool:
         """Return False if the later read that ended in ``states`` found another mode."""
-        return all(state.turn == self.states[it].turn for it, state in states.items())
+        return all([state.turn == self.states[it].turn for it, state in states.items()])  # noqa: C419 (faster)
 
     def has_news(self) -> bool:
         """Return True if the log of a local replica has grown since it was read."""

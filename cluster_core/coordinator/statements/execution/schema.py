@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
@@ -47,7 +48,7 @@ class Schema:
 
     def ready(self, labels: Iterable[str]) -> list[Index]:
         """Return the ready indexes on ``labels`` that this server knows."""
-        return list(map(_as_index, self._table.ready_on(labels)))
+        return list(map(_as_ready_index, self._table.ready_on(labels)))
 
     async def declared(self, deadline: float) -> list[Index]:
         indexes, time_slice = [], TimeSlice(_INDEXES_PER_TURN)
@@ -199,3 +200,7 @@ def _as_index(definition: IndexDefinition, state: str = "ready", percent: float 
         id=definition.id,
         search=definition.search,
     )
+
+
+_as_ready_index: Final = lru_cache(1_024)(_as_index)
+"""Every statement with a choice of plans compares its indexes with those of its plan."""

@@ -12,6 +12,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterable
 from itertools import islice
+from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.ports import Engine
@@ -87,7 +88,7 @@ class Sampler:
         for label in dict.fromkeys((None, *labels)):
             is_asked = len(found) < SAMPLES_MAX // 4 and "\0" not in (label or "")
             found[label] = await self.of(kind, label) if is_asked else _UNKNOWN
-        found[None] = max(found.values(), key=lambda sample: sample.count)
+        found[None] = max(found.values(), key=attrgetter("count"))
         return found
 
     async def of(self, kind: int, label: str | None) -> Sample:

@@ -44,10 +44,9 @@ from cluster_core.scan.plan import (
     AllOf,
     Comparison,
     Direction,
-    FindNodes,
     OrderBy,
     Where,
-    check_query,
+    check_where,
 )
 from cluster_core.scan.predicates import compile_where, encode_where
 from cluster_core.scan.ranges import RANGES_MAX
@@ -82,10 +81,7 @@ class _UniqueLookup(NamedTuple):
     definition: IndexDefinition
     values: list[list[Value]]
     """For each property of the index, the values that it may have."""
-
-    @property
-    def size(self) -> int:
-        return prod(map(len, self.values))
+    size: int
 
 
 class WriteOverlay:
@@ -119,7 +115,7 @@ class WriteOverlay:
         return is_text and 0 < len(label) <= self._limits.label_bytes_max
 
     def _is_possible(self, search: Search) -> bool:
-        check_query(FindNodes(where=search.where), self._limits)
+        check_where(search.where)
         return all(map(self._is_label, search.labels))
 
     # Scans.
@@ -135,7 +131,7 @@ class WriteOverlay:
             """Leave out the elements that had changed when the scan began."""
             return [one for one in page if superseded.get(identity_of(one), count) >= count]
 
-        own = await self._changed(search)
+        own = await self._changed(search) if self._changes.touched else []
         if order is not None and own:
             async for page in self._pages(search, PAGE_MAX, None):
                 own += unchanged(page)
@@ -198,13 +194,14 @@ class WriteOverlay:
         listed = _listed_values(search.where) if search.of == "nodes" else {}
         if not listed:
             return None
-        lookups = (
-            _UniqueLookup(one, [listed[name] for name in one.unique])
-            for one in await self._snapshot_reader.indexes_on(search.labels)
-            if one.unique and listed.keys() >= set(one.unique)
-        )
-        best = min(lookups, key=lambda one: one.size, default=None)
-        return best if best is not None and best.size <= UNIQUE_KEYS_MAX else None
+        best = None
+        for index in await self._snapshot_reader.indexes_on(search.labels):
+            if index.unique and listed.keys() >= set(index.unique):
+                values = list(map(listed.__getitem__, index.unique))
+                size = prod(map(len, values))
+                if size <= UNIQUE_KEYS_MAX and (best is None or size < best.size):
+                    best = _UniqueLookup(index, values, size)
+        return best
 
     async def _changed(self, search: Search) -> list[Element]:
         """Return the changed elements that now match the search."""
