@@ -19,6 +19,9 @@ SINGLE_PREPARE_RESPONSE: Final = 9
 DELEGATED_SNAPSHOTS: Final = 9
 """One server runs the snapshot rounds for the readers of others."""
 
+OWNER_RECORDS: Final = 9
+"""``OwnersTask.with_records``."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.common.ports import DATA
-from cluster_core.common.types import Digest, EntityId, group_of
-from cluster_core.errors import Unavailable
+from cluster_core.common.types import Digest, EntityId, group_of, partitions_of
+from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.graph.indexes.definitions import IndexState, decode_definition
 from cluster_core.graph.indexes.unique import DROPPED, index_of, lock_of
 from cluster_core.graph.model.records import (
+    VERTEX,
     is_first_version,
     record_entity,
     record_properties,
@@ -125,8 +126,30 @@ async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
         stored = work.engine.get(DATA, keys.index_definition(group, index))
         if stored is not None and decode_definition(stored).state >= IndexState.DROPPING:
             raise Unavailable(DROPPED)
+    if task.with_records and len(task.keys) <= _BURST:
+        result.records += _read_owners(list(filter(None, result.digests)), work)
     result.scanned = work.scanned
     return result
+
+
+def _read_owners(found: list[Digest], work: TaskContext) -> list[Stored]:
+    """Read vertices up to the first whose partition is elsewhere, lags or has intents.
+
+    This never yields, so one check of the replicas covers the reads.
+    """
+    homes = partitions_of(found, work.host.partition_count)
+    if unready := {
+        *work.host.unsettled(homes, work.point),
+        *set(homes).difference(work.point.applied),
+    }:
+        del homes[min(map(homes.index, unready)) :]
+    try:
+        work.host.require_histories(homes, work.timestamp)
+    except KotobaError:  # another replica may be able to serve them
+        return []
+    live = work.read_live(homes, found[: len(homes)], VERTEX)
+    work.note(len(live))
+    return live
 
 
 async def locate(task: LocateTask, work: TaskContext) -> LocateResult:

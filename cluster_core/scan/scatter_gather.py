@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from itertools import filterfalse
+from operator import attrgetter
 from typing import Any, Final, TypeVar, cast
 
 import msgspec
@@ -75,6 +76,10 @@ _RECORD_COPIES: Final = 3
 _VISITED_BYTES: Final = 200
 _PATH_BYTES: Final = 300
 """The memory of a visited vertex, and of an edge or partial path of a weighted search."""
+
+_ID: Final = attrgetter("id")
+_TIMESTAMP: Final = attrgetter("timestamp")
+_RECORD: Final = attrgetter("record")
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -344,22 +349,35 @@ class ScatterGather:
                 whole = min(whole, mine[len(part)])
         return column[:whole], whole < len(names)
 
-    async def owners(self, wanted: Sequence[UniqueKey]) -> list[Digest | None]:
-        """Return the owner of each unique key."""
-        places = self.homes(map(lock_of, wanted))
+    async def owners(
+        self, wanted: Sequence[UniqueKey], records: dict[EntityId, Stored] | None = None
+    ) -> list[Digest | None]:
+        """Return the owner of each unique key.
+
+        ``records`` receives those of the owning vertices that the same requests can deliver.
+        """
+        places, with_records = self.homes(map(lock_of, wanted)), records is not None
         if (server := self._only_server(places)) is not None:
-            return (await self.ask(server, OwnersTask(places, list(wanted)), LoadResult)).digests
-        mine: dict[NodeId, list[int]] = {}
-        for index, partition in enumerate(places):
-            mine.setdefault(self.node_of(partition), []).append(index)
-        tasks: dict[NodeId, Task] = {
-            node: OwnersTask([places[one] for one in ones], [wanted[one] for one in ones])
-            for node, ones in mine.items()
-        }
-        found: list[Digest | None] = [None] * len(wanted)
-        for node, result in await self.ask_each(tasks, LoadResult):
-            for index, owner in zip(mine[node], result.digests, strict=True):
-                found[index] = owner
+            task = OwnersTask(places, list(wanted), with_records)
+            results = [await self.ask(server, task, LoadResult)]
+            found = results[0].digests
+        else:
+            mine: dict[NodeId, list[int]] = {}
+            for index, partition in enumerate(places):
+                mine.setdefault(self.node_of(partition), []).append(index)
+            tasks: dict[NodeId, Task] = {
+                node: OwnersTask(
+                    [places[it] for it in ones], [wanted[it] for it in ones], with_records
+                )
+                for node, ones in mine.items()
+            }
+            results, found = [], [None] * len(wanted)
+            for node, result in await self.ask_each(tasks, LoadResult):
+                results.append(result)
+                for index, owner in zip(mine[node], result.digests, strict=True):
+                    found[index] = owner
+        if records is not None:
+            records |= {it.id: it for result in results for it in result.records if it is not None}
         return found
 
     async def locate(
@@ -542,8 +560,8 @@ async def decode_rows(
 
 def decode_chunk(versions: list[Stored], decoded: Sequence[dict[str, Value]] = ()) -> list[Entity]:
     """Like :func:`decode_rows`, without yielding."""
-    ids, timestamps = [it.id for it in versions], [it.timestamp for it in versions]
-    records = [it.record for it in versions]
+    ids, timestamps = map(_ID, versions), map(_TIMESTAMP, versions)
+    records = list(map(_RECORD, versions))
     if len(decoded) == len(versions):
         return list(map(decode_record, ids, timestamps, records, decoded))
     return decode_records(ids, timestamps, records)

@@ -102,7 +102,8 @@ class TaskContext:
     async def spend(self, pairs: int, weight: int = 0) -> None:
         """Count pairs that were read, and yield if the time slice is used up."""
         self.note(pairs, weight)
-        await self.yield_if_used_up()
+        if self.time_slice.work >= PAUSE_AFTER:
+            await self.yield_if_used_up()
 
     def note(self, pairs: int, weight: int = 0) -> None:
         """Count pairs that were read, of ``weight`` bytes. The caller must yield soon."""

@@ -234,6 +234,8 @@ class OwnersTask(msgspec.Struct, array_like=True, frozen=True, tag=7):
 
     partitions: list[Partition]
     keys: list[UniqueKey]
+    with_records: bool = False
+    """Also return, in ``records``, the leading owners that can be read there without a wait."""
 
     def __post_init__(self) -> None:
         _require_pairs(self.partitions, self.keys)

@@ -7,7 +7,7 @@ statement every read enters the read set, whether or not it finds anything.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeVar, cast
 
@@ -15,9 +15,9 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.columns.read_log import ReadLog
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import in_chunks, in_slices
-from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp
-from cluster_core.common.versions import PAIR_LOOKUPS
+from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
+from cluster_core.common.versions import OWNER_RECORDS, PAIR_LOOKUPS
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.reads.cached_reads import track_log
@@ -335,13 +335,16 @@ class SnapshotReader:
         """Return the vertices that have one of these values in a unique index."""
         gather = await self._reading()
         sought = list(dict.fromkeys(filter(None, map(partial(unique_key, index.id), wanted))))
-        found = await gather.owners(sought)
-        owners = [one for one in found if one is not None]
+        known: dict[EntityId, Stored] = {}
+        with_records = self._reads.cluster_version() >= OWNER_RECORDS
+        found = await gather.owners(sought, known if with_records else None)
+        owners = list(filter(None, found))
         if (tracker := self.read_tracker) is not None:
-            tracker.unique_keys(key for key, one in zip(sought, found, strict=True) if one is None)
+            if len(owners) < len(found):
+                tracker.unique_keys(key for key, it in zip(sought, found, strict=True) if not it)
             tracker.unique_index(index.id, gather.homes(owners))
-        vertices = await self.entities(VERTEX, owners, owners)
-        return [one for one in vertices if isinstance(one, Vertex)]
+        vertices = await self.entities(VERTEX, owners, owners, known)
+        return cast("list[Vertex]", list(filter(None, vertices)))
 
     async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
         """The owner of each unique key. The commit checks uniqueness, so unowned keys enter the
@@ -355,10 +358,14 @@ class SnapshotReader:
     # Entities.
 
     async def entities(
-        self, kind: int, names: Sequence[Name], sources: Sequence[Name]
+        self,
+        kind: int,
+        names: Sequence[Name],
+        sources: Sequence[Name],
+        known: Mapping[EntityId, Stored] | None = None,
     ) -> list[Entity | None]:
         """Load entities by id. Each is in the partition of its source; a vertex is its own
-        source.
+        source. ``known`` has records that were read from this snapshot.
         """
         if not names:
             return []
@@ -369,7 +376,9 @@ class SnapshotReader:
             some, places = names[at : at + CHUNK], gather.homes(sources[at : at + CHUNK])
             if self.read_tracker is not None:
                 self.read_tracker.entities(kind, zip(some, places, strict=True))
-            records = await gather.records(some, kind=kind, partitions=places)
+            records = list(map(known.get, map(id_of, some))) if known else []
+            if not (records and all(records)):
+                records = await gather.records(some, kind=kind, partitions=places)
             decoded = await _decoded(records)
             sizes = [len(one.record) for one in records if one is not None]
             is_small = max(sizes, default=0) < _MEASURED_BYTES_MIN
@@ -486,7 +495,10 @@ def _loaded_bytes(stored: Stored | None, entity: Entity | None) -> int:
 async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
     """Decode records, yielding to the event loop only between chunks."""
     found: list[Entity | None] = []
-    async for some in in_slices(records, PAUSE_AFTER):
+    for begin in range(0, len(records), PAUSE_AFTER):
+        if begin:
+            await asyncio.sleep(0)
+        some = records[begin : begin + PAUSE_AFTER]
         live = decode_chunk([one for one in some if one is not None and one.record])
         if len(live) == len(some):
             found += live

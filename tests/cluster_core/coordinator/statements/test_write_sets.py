@@ -153,9 +153,9 @@ def loaded_edges(monkeypatch):
     """The ids of the edges whose records statements have read by id."""
     loaded, entities = [], SnapshotReader.entities
 
-    async def recording(self, kind, names, sources):
+    async def recording(self, kind, names, *rest):
         loaded.extend(names if kind == EDGE else ())
-        return await entities(self, kind, names, sources)
+        return await entities(self, kind, names, *rest)
 
     monkeypatch.setattr(SnapshotReader, "entities", recording)
     return loaded
