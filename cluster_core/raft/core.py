@@ -88,8 +88,8 @@ class Raft:
     """One replica of one Raft group. Synchronous and pure: it uses no clock, disk or network.
 
     The host calls the methods in any order. After each call it takes :meth:`ready` while
-    :meth:`has_ready` holds, and follows the contract of :class:`Ready`. It calls
-    :meth:`tell_commit` shortly after :attr:`commit_untold` is set. Public attributes are read-only.
+    :meth:`has_ready` holds, and follows the contract of :class:`Ready`. It chooses when to send a
+    :meth:`commit_notice`. Public attributes are read-only.
 
     ``hard_state`` and ``log`` are the contents of the disk at startup. ``applied`` is the applied
     index of the state machine on the same disk; the commit index is recovered from it.
@@ -257,7 +257,7 @@ class Raft:
 
     @property
     def commit_untold(self) -> bool:
-        """Leader only: True if the commit index has advanced since :meth:`tell_commit`."""
+        """True if :meth:`untold` may be non-empty."""
         return self._leadership.commit_untold
 
     @property
@@ -375,14 +375,16 @@ class Raft:
         if self.role is not Role.LEADER:
             self.leader = NOBODY
 
-    def tell_commit(self) -> None:
-        """Send the commit index to the followers that do not have it yet.
+    def untold(self) -> list[tuple[ReplicaId, int]]:
+        """The followers that are owed a commit notice, each with the index last sent to it."""
+        return self._leadership.untold() if self.role is Role.LEADER else []
 
-        The host calls this shortly after :attr:`commit_untold` is set, not at once, because the
-        next Append or heartbeat may carry the index for free.
+    def commit_notice(self, follower: ReplicaId) -> Commit | None:
+        """The commit notice that the host must now send to ``follower``; None if none is owed.
+
+        Notices are optional, because the next Append or heartbeat carries the index too.
         """
-        if self.role is Role.LEADER:
-            self._leadership.tell_commit()
+        return self._leadership.commit_notice(follower) if self.role is Role.LEADER else None
 
     def transfer_leadership(self, target: ReplicaId) -> None:
         """Start a leader transfer to ``target`` (D §3.10). It expires after an election timeout.

@@ -15,7 +15,7 @@ Commitment (§5.4.2)
     An entry is committed, with all before it, when it is durable on a quorum *and* belongs to the
     leader's term. The leader's own copy counts once it is durable (D §10.2.1). A new leader appends
     a no-op entry (§8) and serves no reads until that is committed. Followers learn the commit index
-    from the next Append or heartbeat, or from a one-way Commit (:meth:`Leadership.tell_commit`).
+    from the next Append or heartbeat, or from a one-way Commit (:meth:`Leadership.commit_notice`).
 
 Linearizable reads (D §6.4)
     Reads use ReadIndex (``read_only.py``) and do not depend on clocks.
@@ -129,7 +129,7 @@ class Leadership:
         """Some peer needs entries or a probe."""
         self.heartbeat_due = False
         self.commit_untold = False
-        """The commit index has advanced since :meth:`tell_commit`."""
+        """False only if :meth:`untold` is empty."""
         self.resigned = False
         """The leader must step down: it lost its quorum, or was removed and has no successor."""
         self._quorum_elapsed = 0
@@ -325,30 +325,38 @@ class Leadership:
 
     def _send_heartbeat(self, peer: Progress, level: int) -> None:
         """Send a heartbeat. It checks no log, so its commit index is capped at ``peer.match``."""
-        outbox = self._outbox
+        outbox, commit = self._outbox, min(peer.match, self._log.committed)
+        peer.commit_sent = max(peer.commit_sent, commit)
         outbox.messages.append(
             Heartbeat(
                 outbox.group,
                 outbox.replica,
                 peer.replica,
                 self.term,
-                min(peer.match, self._log.committed),
+                commit,
                 self.reads.latest,
                 level,
             )
         )
 
-    def tell_commit(self) -> None:
-        """Send the commit index to the followers that do not have it yet."""
-        outbox = self._outbox
-        self.commit_untold = False
-        for peer in self._peers.others:
-            commit = min(peer.match, self._log.committed)
-            if commit > peer.commit_sent:
-                peer.commit_sent = commit
-                outbox.messages.append(
-                    Commit(outbox.group, outbox.replica, peer.replica, self.term, commit)
-                )
+    def untold(self) -> list[tuple[ReplicaId, int]]:
+        """The followers that are owed a commit notice, each with the index last sent to it."""
+        committed = self._log.committed
+        untold = [
+            (peer.replica, peer.commit_sent)
+            for peer in self._peers.others
+            if peer.commit_sent < min(peer.match, committed)
+        ]
+        self.commit_untold = bool(untold)
+        return untold
+
+    def commit_notice(self, follower: ReplicaId) -> Commit | None:
+        """The commit notice for ``follower``, which then counts as sent; None if none is owed."""
+        peer, outbox = self._peers.find(follower), self._outbox
+        if peer is None or (commit := min(peer.match, self._log.committed)) <= peer.commit_sent:
+            return None
+        peer.commit_sent = commit
+        return Commit(outbox.group, outbox.replica, follower, self.term, commit)
 
     # -- Log replication: responses (§5.3, §7) ---------------------------------------------------
 

@@ -190,6 +190,8 @@ class ClosedTimestamps:
 
     def _tell(self) -> None:
         outgoing, self._outgoing = self._outgoing, {}
+        for replica in outgoing:
+            self._host.tell_commit(replica)  # a follower can use a point once it has applied it
         for peer in sorted(self._rpc.peers):
             announcements = [
                 (replica.group, point.timestamp, point.last_index)

@@ -46,6 +46,7 @@ from cluster_core.errors import (
 from cluster_core.raft import Configuration, LostEntries, Ready, SnapshotNeeded
 from cluster_core.raft.messages import Message, Vote
 from cluster_core.replication.ack_barrier import AckBarrier
+from cluster_core.replication.commit_notices import CommitNotices
 from cluster_core.replication.failover import Failover
 from cluster_core.replication.replica import Replica, Room
 from cluster_core.replication.waiters import Waiters
@@ -70,13 +71,6 @@ TABLES_PER_FLUSH: Final = 4.0
 """The same bound for SST ingestions. Each blocks the event loop for four syncs, and a server that
 catches up with a restore has thousands to apply.
 """
-
-COMMIT_NOTICE_S: Final = 0.01
-"""The delay before followers are sent a commit index that no Append has carried. It delays only
-reads and change events on followers. An immediate notice would double the replication cost of a
-single write.
-"""
-
 
 Heard = tuple[Collection[ReplicaId], Collection[ReplicaId]]
 
@@ -128,7 +122,7 @@ class ReplicationHost:
     _closed: bool = False
     holds_writes: bool = False
 
-    def __init__(  # noqa: PLR0915 (it only declares state)
+    def __init__(
         self,
         *,
         node_id: NodeId,
@@ -161,7 +155,7 @@ class ReplicationHost:
         self._config = config
         self._random = random
         self._steady_s = steady_s
-        self._send = send
+        self._notices = CommitNotices(send)
         self._on_leader = on_leader
         self._on_storage_failed = on_storage_failed
         self._dirty: list[Replica] = []
@@ -186,8 +180,6 @@ class ReplicationHost:
         """The lateness of ticks, which shows how long the event loop was blocked."""
         self._failover = Failover(config.raft, random, self._campaign)
         self._leaders: dict[GroupId, tuple[ReplicaId, int]] = {}
-        self._untold: dict[GroupId, Replica] = {}
-        """Led groups whose followers have not been sent the latest commit index."""
         self.on_snapshot_needed: Callable[[Replica, SnapshotNeeded], None] = _ignore
         self.on_checkpoint: Callable[[Replica, int], None] = lambda replica, index: None
         """Called while the engine holds exactly a replica's state at a checkpoint."""
@@ -249,7 +241,6 @@ class ReplicationHost:
         self.replicas.pop(replica.group, None)
         self.joining.pop(replica.group, None)
         self._withdrawn.pop(replica.group, None)
-        self._untold.pop(replica.group, None)
         self._retire(replica)
         replica.members = {}  # so that it sends no more messages
         why = f"{self.node_id} has no replica of partition {replica.group - 1} any more"
@@ -303,6 +294,7 @@ class ReplicationHost:
         """Stop at once. Any leader transfers must be done beforehand."""
         self._closed = True
         self._failover.close()
+        self._notices.close()
         tasks = [task for task in (self._tick_task, self._sync_task) if task is not None]
         for task in tasks:
             task.cancel()
@@ -392,11 +384,10 @@ class ReplicationHost:
                     self._route(replica, replies, outbox)
                 if not replica.dirty and raft.has_ready():
                     self.mark(replica)
-                elif raft.commit_untold:
-                    self._tell_soon(replica)
-        if self.storage_error is None:
-            for node, answers in outbox.items():
-                self._send(node, answers)
+                elif not replica.dirty and raft.commit_untold:
+                    self._notices.add(replica)
+        if outbox and self.storage_error is None:
+            self._send_all(outbox)
 
     def on_peer_down(self, peer: NodeId) -> None:
         """Handle a broken stream: groups led by ``peer`` campaign before their election timeout."""
@@ -474,6 +465,8 @@ class ReplicationHost:
             ready = replica.raft.ready(apply=applies)
             turns.append((replica, ready))
             budget -= self._take(replica, ready, batch)
+            if replica.raft.commit_untold:
+                self._notices.add(replica)
             if not applies and replica.raft.has_ready():
                 self.mark(replica)  # ahead of those that have had their turn
             if not covered:
@@ -489,8 +482,7 @@ class ReplicationHost:
         if len(batch):
             self._engine.write(batch)
             self._written = True
-        for peer, messages in outbox.items():
-            self._send(peer, messages)
+        self._send_all(outbox)
         for replica, ready in turns:
             self._finish(replica, ready)
         if unsynced and self._sync_task is None:
@@ -532,40 +524,16 @@ class ReplicationHost:
             self._note_joined(replica)
         if ready.role_changed:
             self._note_leader(replica)
-        if replica.raft.commit_untold:
-            if replica.owes_commit():
-                replica.raft.tell_commit()
-            else:
-                self._tell_soon(replica)
+        if replica.owes_commit():
+            self.tell_commit(replica)
         if replica.raft.has_ready():
             self.mark(replica)
-
-    def _tell_soon(self, replica: Replica) -> None:
-        """Schedule a commit notice. Most followers get the index from the next Append first."""
-        if not self._untold:
-            asyncio.get_running_loop().call_later(COMMIT_NOTICE_S, self._tell_commits)
-        self._untold[replica.group] = replica
-
-    def _tell_commits(self) -> None:
-        untold, self._untold = self._untold, {}
-        if self._closed or self.storage_error is not None:
-            return
-        covered = self._clock.is_covered(self._clock.latest)
-        outbox: dict[NodeId, list[Message]] = {}
-        for replica in untold.values():
-            replica.raft.tell_commit()
-            if covered and not replica.dirty and (notices := replica.raft.take_replies()):
-                self._route(replica, notices, outbox)  # with nothing else due, no flush is needed
-            elif replica.raft.has_ready():
-                self.mark(replica)
-        for peer, messages in outbox.items():
-            self._send(peer, messages)
 
     def tell_commit(self, replica: Replica) -> None:
-        """Send the commit index to the followers of ``replica`` now."""
-        replica.raft.tell_commit()
-        if replica.raft.has_ready():
-            self.mark(replica)
+        """Send the commit index to the followers of ``replica`` now, for readers that wait."""
+        replica.await_applied()
+        if replica.raft.commit_untold and not self._closed:
+            self._notices.send_now(replica)
 
     async def synced(self) -> None:
         """Flush, and wait until all writes are durable. Raises the error that stopped this host."""
@@ -631,6 +599,10 @@ class ReplicationHost:
             else:
                 box.append(message)
 
+    def _send_all(self, outbox: dict[NodeId, list[Message]]) -> None:
+        for peer, messages in outbox.items():
+            self._notices.send(peer, messages)
+
     async def _sync_all(self) -> None:
         """Sync until nothing is waiting. Each sync covers all writes before its start."""
         try:
@@ -667,8 +639,7 @@ class ReplicationHost:
                 self.mark(replica)
             else:
                 self._route(replica, (message,), outbox)
-        for peer, messages in outbox.items():
-            self._send(peer, messages)
+        self._send_all(outbox)
 
     # Time.
 

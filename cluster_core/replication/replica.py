@@ -104,6 +104,8 @@ class Replica:
     bytes_applied: int = 0
     """The size of the applied commands, and of the intents that they committed."""
 
+    _awaited_index: int = 0
+
     changed_indexes: set[int]
     """In the meta group, the applied index changes that the catalog's cache has yet to read."""
 
@@ -395,6 +397,20 @@ class Replica:
             future.set_result(self.applied)
         return future
 
+    @property
+    def awaited_index(self) -> int:
+        """The index up to which readers on followers may be waiting for this leader's commits.
+
+        It covers the read points that were sent to other servers, and the entries that readers wait
+        for without one: those that resolve intents or change the catalog, the mode or the members.
+        """
+        evaluation = self.evaluation
+        return max(self._awaited_index, 0 if evaluation is None else evaluation.read_floor)
+
+    def await_applied(self) -> None:
+        """Raise :attr:`awaited_index` to the applied index."""
+        self._awaited_index = self.applied
+
     def owes_commit(self) -> bool:
         """True, once, if a remote reader is waiting for the current commit index."""
         evaluation = self.evaluation
@@ -515,6 +531,7 @@ class Replica:
                 self._apply_command(batch, command)
                 if self.group == META_GROUP:
                     self._note_index_changes(command)
+                    self.await_applied()
                 self.applied_timestamp = max(self.applied_timestamp, command.timestamp)
             self._settle_proposal(entry)
         batch.put(DATA, self._applied_key, _APPLIED.pack(self.applied, self.applied_timestamp))
@@ -530,6 +547,7 @@ class Replica:
         self._record_cache.begin(self.group)
 
     def _apply_configuration(self, batch: Batch, data: bytes) -> None:
+        self.await_applied()
         batch.put(DATA, self._configuration_key, data)
         self.highest_id = max(self.highest_id, *decode_configuration(data).members)
         batch.put(DATA, self._highest_key, self.highest_id.to_bytes(8, "big"))
@@ -554,6 +572,7 @@ class Replica:
             self._index_intents(command)
         for transaction, commit in command.resolved:
             self.intents.remove(transaction, commit)
+            self.await_applied()
         if command.horizon:
             assert command.horizon > self.horizon
             self.horizon = command.horizon
@@ -579,6 +598,7 @@ class Replica:
             prefix = keys.group_prefix(self.group)
             batch.delete_range(GATHERED, prefix, keys.after(prefix))
         self.mode = mode
+        self.await_applied()
 
     def _carry_out(self, batch: Batch, transaction: bytes, commit: Timestamp) -> None:
         """Commit an intent's writes. Only timestamps are added, so all releases write the same."""

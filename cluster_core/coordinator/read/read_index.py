@@ -139,7 +139,7 @@ class ReadIndexBatcher(QuorumRounds[_Readers, _Response]):
             self._rpc.reply(peer, request_id, _encode(answer))
             for group in answer.moments:
                 replica = self._host.replicas.get(group)
-                if replica is not None and replica.raft.commit_untold:
+                if replica is not None:
                     # The reader's replica may be waiting for this commit index.
                     self._host.tell_commit(replica)
 

@@ -238,14 +238,19 @@ class Replica:
     def work(self) -> None:
         """Handle Readys until there is none, and all is durable unless the disk is slow."""
         while True:
-            if self.raft.commit_untold:
-                self.raft.tell_commit()
+            self.tell_commit()
             if self.raft.has_ready():
                 self.take()
             elif self.slow or not self.outstanding:
                 return
             if not self.slow:
                 self.persist()
+
+    def tell_commit(self) -> None:
+        """Let the next Ready carry the commit notices."""
+        if self.raft.commit_untold:
+            for follower, _ in self.raft.untold():
+                self.raft._outbox.messages.append(self.raft.commit_notice(follower))
 
     def take(self) -> Ready:
         """Take one Ready and do what need not wait for the disk."""

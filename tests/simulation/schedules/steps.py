@@ -201,7 +201,7 @@ def silence(world: World) -> set[GroupId]:
     silent: set[GroupId] = set()
     for node in world.nodes:
         host: Any = node.cluster.node.host
-        host._send = lambda peer, messages, send=host._send: send(
+        host._notices._send = lambda peer, messages, send=host._notices._send: send(
             peer, [one for one in messages if one.group not in silent]
         )
     return silent
