@@ -22,6 +22,9 @@ DELEGATED_SNAPSHOTS: Final = 9
 OWNER_RECORDS: Final = 9
 """``OwnersTask.with_records``."""
 
+LEVELS_IN_BEATS: Final = 9
+"""Coalesced heartbeats carry commit indexes, so a group quiesces without a heartbeat of its own."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

@@ -103,7 +103,6 @@ class Raft:
         "_configurations",
         "_elapsed",
         "_leadership",
-        "_level",
         "_log",
         "_outbox",
         "_peers",
@@ -114,6 +113,7 @@ class Raft:
         "distrusted",
         "group",
         "leader",
+        "level",
         "replica",
         "retiring",
         "role",
@@ -157,8 +157,8 @@ class Raft:
         """Votes received in the current campaign."""
         self._restoring: SnapshotOffer | None = None
         """The snapshot that the host is installing."""
-        self._level = 0
-        """The index that all live followers have reached, from the leader's last heartbeat."""
+        self.level = 0
+        """A committed index that all live members have reached, as of the last heartbeat."""
         self.distrusted = False
         """See :meth:`distrust`."""
         self.retiring = False
@@ -279,16 +279,20 @@ class Raft:
     # -- Requests of the host --------------------------------------------------------------------
 
     def tick(
-        self, following: Collection[ReplicaId] = (), absent: Collection[ReplicaId] = ()
+        self,
+        following: Collection[ReplicaId] = (),
+        absent: Collection[ReplicaId] = (),
+        sends_level: bool = False,
     ) -> None:
         """Advance the logical clock by one tick of ``tick_ms``.
 
         The arguments matter only on a leader. ``following`` are the members that recently confirmed
         this leader and term through coalesced heartbeats (:meth:`hear_leader`). ``absent`` are the
-        unreachable members.
+        unreachable members. ``sends_level`` is True if those heartbeats carry :attr:`level`.
         """
         if self.role is Role.LEADER:
-            self._leadership.tick(following, absent)
+            self._leadership.tick(following, absent, sends_level)
+            self.level = self._leadership.level
             if self._leadership.resigned:
                 self.step_down()
             return
@@ -296,15 +300,21 @@ class Raft:
         if self._elapsed >= self._timeout:
             self.campaign()
 
-    def hear_leader(self, leader: ReplicaId, term: int) -> bool:
-        """Process a coalesced heartbeat from ``leader``. Returns True if that leader was unknown.
+    def hear_leader(self, leader: ReplicaId, term: int, level: int = 0) -> bool:
+        """Process a coalesced heartbeat from ``leader``. Returns True if it causes a Ready.
 
-        It acts like a Heartbeat, but produces no response.
+        It acts like a Heartbeat, but produces no response. ``level`` is the leader's, or 0. It is
+        the same for all members, including those that lag or have entries of a deposed leader. So
+        it commits only an entry that this leader created, which implies matching logs (§5.3).
         """
         if term != self.term or self.role is Role.LEADER:
             return False
-        is_news = leader != self.leader
+        is_news, log = leader != self.leader, self._log
         self._follow(leader)
+        self.level = level or self.level
+        if level > log.committed and not self._restoring and log.matches(level, term):
+            log.commit_to(level)
+            return True
         return is_news
 
     def refusal(self) -> Refusal | None:
@@ -472,7 +482,7 @@ class Raft:
                 return nothing  # the followers' progress is not known yet
             point = self._peers.needed_from(point, spare_followers=spare_followers)
         elif spare_followers:
-            point = min(point, self._level)
+            point = min(point, self.level)
         return max(point, nothing)
 
     def truncated_to(self, index: int) -> None:
@@ -822,7 +832,7 @@ class Raft:
         self._follow(message.source)
         if not self._restoring:
             self._log.commit_to(message.commit)
-        self._level = message.level
+        self.level = message.level
         self._outbox.answer_beat(message, self.term)
 
 

@@ -32,7 +32,9 @@ Membership changes (§6, D §4)
 Quiescence
     An idle group sends no heartbeats of its own. The host sends coalesced heartbeats for all such
     groups, and reports the followers that respond (:meth:`Raft.tick`). A group quiesces once every
-    reachable member has acknowledged a heartbeat with the final commit index and level.
+    reachable member has the whole log and is sure to learn the final commit index and level. Either
+    it has acknowledged a heartbeat with both, or they are equal and every coalesced heartbeat
+    repeats them. In that usual case, a lone write needs no heartbeat at all.
 
 Appends and heartbeats are built by :meth:`Leadership.send_due`, once per Ready, so everything since
 the previous Ready is batched for each peer.
@@ -98,6 +100,7 @@ class Leadership:
         "commit_untold",
         "heartbeat_due",
         "is_quiescent",
+        "level",
         "reads",
         "resigned",
         "term",
@@ -138,6 +141,8 @@ class Leadership:
         self._transfer_elapsed = 0
         self.is_quiescent = False
         """The group is quiescent, as of the last tick at which heartbeats were due."""
+        self.level = 0
+        """The committed index that all live members had reached at that tick."""
         self._announced = (0, 0)
         """Commit index and level in the heartbeats since round ``_announced_round``."""
         self._announced_round = 0
@@ -196,18 +201,22 @@ class Leadership:
 
     # -- The clock (D §6.2, §3.10) ---------------------------------------------------------------
 
-    def tick(self, following: Collection[ReplicaId], absent: Collection[ReplicaId]) -> None:
+    def tick(
+        self, following: Collection[ReplicaId], absent: Collection[ReplicaId], sends_level: bool
+    ) -> None:
         """Advance the heartbeat, CheckQuorum and transfer timers; see :meth:`Raft.tick`."""
         self._heartbeat_elapsed += 1
         is_due = self._heartbeat_elapsed >= self._config.heartbeat_ticks
         if is_due:
             self._heartbeat_elapsed = 0
-            self.is_quiescent = self._may_quiesce(following, absent)
+            self.level = self._level()
+            self.is_quiescent = self._may_quiesce(following, absent, sends_level)
         if self.is_quiescent:
-            for replica in following:
-                peer = self._peers.find(replica)
-                if peer is not None:
+            self.commit_untold = False
+            for peer in self._peers.others:
+                if peer.replica in following:
                     peer.recent_active = True
+                    peer.commit_sent = self._log.committed
         self._quorum_elapsed += 1
         if self._quorum_elapsed >= self._config.election_ticks:
             self._quorum_elapsed = 0
@@ -225,28 +234,32 @@ class Leadership:
             for peer in self._peers.others:
                 peer.beat()
 
-    def _may_quiesce(self, following: Collection[ReplicaId], absent: Collection[ReplicaId]) -> bool:
+    def _may_quiesce(
+        self, following: Collection[ReplicaId], absent: Collection[ReplicaId], sends_level: bool
+    ) -> bool:
         """True if the group may quiesce.
 
         The whole log must be committed. The reachable members must form a quorum, and each must
-        follow this leader, have the whole log, and have acknowledged the current heartbeat state.
+        follow this leader, have the whole log, and be sure to learn the commit index and the level.
         """
         present = [peer for peer in self._peers.others if peer.replica not in absent]
         if not all(peer.replica in following for peer in present) or self.transferee:
             return False
         if self.reads.waiting or self.reads.unconfirmed:
             return False
+        configuration, committed = self._peers.configuration, self._log.committed
         votes = dict.fromkeys((self._outbox.replica, *following), True)
-        if self._peers.configuration.vote_result(votes) is not VoteResult.WON:
+        if configuration.vote_result(votes) is not VoteResult.WON:
             return False
-        announced = self._log.committed, self._level()
-        if announced != self._announced:
-            self._announced, self._announced_round = announced, self.reads.mark()
-        last_index = self._log.last_index
-        return self._log.committed == last_index and all(
+        # A learner's server may get a coalesced heartbeat only every few ticks.
+        needs_round = not sends_level or self.level < committed or bool(configuration.learners)
+        if needs_round and (committed, self.level) != self._announced:
+            self._announced, self._announced_round = (committed, self.level), self.reads.mark()
+        round_ = self._announced_round if needs_round else 0
+        return committed == self._log.last_index and all(
             peer.state is ProgressState.REPLICATE
-            and peer.match == last_index
-            and peer.round_acked >= self._announced_round
+            and peer.match == committed
+            and peer.round_acked >= round_
             for peer in present
         )
 

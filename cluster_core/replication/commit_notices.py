@@ -9,7 +9,7 @@ their own only if a reader may be waiting:
 =============================================== ====================================================
 A read point was just sent to another server    at once
 The entry is below ``Replica.awaited_index``    within ``AWAITED_S``
-Otherwise                                       never: the next tick's heartbeat carries the index
+Otherwise                                       never: the next tick's beat carries the index
 =============================================== ====================================================
 
 A notice is built when it is sent, so a deposed leader sends none. It promises nothing about the

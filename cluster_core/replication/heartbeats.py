@@ -9,6 +9,8 @@ that would be hundreds of messages per tick. So a quiescent group sends none
 - A leader passes CheckQuorum while beats show that its followers are in its term and have heard
   from it recently. This holds only during quiescence, so a leader that cannot replicate still steps
   down.
+- A beat carries the *level* of each led group: the committed index that all live members have.
+  Followers learn the commit of a lone write from it, unless another frame came first.
 - A beat carries the sender's clock with its terms, and no later leader that has the sender's vote
   assigns a lower timestamp. So beats also advance closed timestamps (``closed_timestamps.py``), and
   announce them.
@@ -30,11 +32,12 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock
-from cluster_core.common.types import NodeId, ReplicaId, Timestamp
+from cluster_core.common.types import GroupId, NodeId, Timestamp
+from cluster_core.common.versions import LEVELS_IN_BEATS
 from cluster_core.errors import ClockCeiling
 from cluster_core.replication.closed_timestamps import Announcement, ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
-from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.host import Heard, ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.rpc import PeerRpc
 
@@ -51,7 +54,7 @@ class _Beat(msgspec.Struct, array_like=True, frozen=True):
 
     ``number`` is the sender's tick, and ``heard`` the number of the receiver's last beat.
     ``version`` is that of the sender's table, and ``known`` that of its copy of the receiver's.
-    ``table`` is included if the receiver lacks it.
+    ``table`` is included if the receiver lacks it. ``levels`` are those of the led groups.
     """
 
     number: int
@@ -61,6 +64,7 @@ class _Beat(msgspec.Struct, array_like=True, frozen=True):
     known: int
     closed: list[Announcement]
     table: list[Here] | None = None
+    levels: dict[GroupId, int] = {}
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -83,6 +87,7 @@ class CoalescedHeartbeats:
         leaders: ConfirmedLeaders,
         closed: ClosedTimestamps,
         *,
+        cluster_version: Callable[[], int],
         first_number: int,
         asked: Callable[[int], None],
         heard: Callable[[NodeId, int, Timestamp], None],
@@ -92,6 +97,8 @@ class CoalescedHeartbeats:
         self._clock = clock
         self._leaders = leaders
         self._closed = closed
+        self._cluster_version = cluster_version
+        self._sends_levels = False
         self._number = first_number
         self._asked = asked
         self._heard = heard
@@ -119,8 +126,8 @@ class CoalescedHeartbeats:
 
     # The leader's view of its followers.
 
-    def members_heard(self, replica: Replica) -> tuple[list[ReplicaId], list[ReplicaId]]:
-        """The following and the unreachable members of a led group, for :meth:`Raft.tick`."""
+    def members_heard(self, replica: Replica) -> Heard:
+        """The arguments of :meth:`Raft.tick` for a led group."""
         following, absent = [], []
         peers, term = self._rpc.peers, replica.raft.term
         for other, node in replica.members.items():
@@ -132,7 +139,7 @@ class CoalescedHeartbeats:
                 here = self._leaders.at(node, replica.group)
                 if here is not None and (here.replica, here.term) == (other, term):
                     following.append(other)
-        return following, absent
+        return following, absent, self._sends_levels
 
     def _recent_clocks(self) -> dict[NodeId, Timestamp]:
         """The clocks of the peers that acknowledged a recent beat and whose table is known."""
@@ -181,10 +188,18 @@ class CoalescedHeartbeats:
         self._cached_clocks = None
         self._asked(self._number)
         version, closed = self._leaders.look(), self._closed.of_led()
+        levels = self._levels()
         for peer in sorted(self._rpc.peers):
             if self._number - self._sent.get(peer, 0) >= self._ticks_to(peer):
                 self._sent[peer] = self._number
-                self._send_beat(peer, version, closed)
+                self._send_beat(peer, version, closed, levels)
+
+    def _levels(self) -> dict[GroupId, int]:
+        self._sends_levels = self._sends_levels or self._cluster_version() >= LEVELS_IN_BEATS
+        if not self._sends_levels:
+            return {}
+        replicas = self._host.replicas.items()
+        return {group: replica.raft.level for group, replica in replicas if replica.evaluation}
 
     def _check_peers(self) -> None:
         known_version = self._leaders.known_version
@@ -198,6 +213,7 @@ class CoalescedHeartbeats:
         peer: NodeId,
         version: int,
         closed: list[Announcement],
+        levels: dict[GroupId, int],
     ) -> None:
         if peer not in self._recent_clocks():
             # The peer may run an older release without coalesced heartbeats.
@@ -212,6 +228,7 @@ class CoalescedHeartbeats:
             self._leaders.known_version(peer),
             closed,
             self._leaders.table_of(version, known),
+            levels,
         )
         self._rpc.tell(peer, "beat", _encode(beat))
 
@@ -245,17 +262,20 @@ class CoalescedHeartbeats:
         self._last_beats[peer] = beat
         self._cached_clocks = None
         if beat.version == self._leaders.known_version(peer):
-            self._hear_leaders(peer)
+            self._hear_leaders(peer, beat.levels)
         self._closed.hear(beat.closed)
         self._heard(peer, beat.heard, beat.clock)
 
-    def _hear_leaders(self, peer: NodeId) -> None:
+    def _hear_leaders(self, peer: NodeId, levels: dict[GroupId, int]) -> None:
         is_steady = self._steady.get(peer) == self._leaders.known_version(peer)
         for here in self._leaders.replicas_at(peer):
             replica = self._host.find(here.group) if here.leads is not None else None
-            if replica is None or replica.sleeps or replica.members.get(here.replica) != peer:
+            if replica is None or replica.members.get(here.replica) != peer:
                 continue
-            if replica.raft.hear_leader(here.replica, here.term):
+            level = levels.get(here.group, 0)
+            if replica.sleeps and level in (0, replica.raft.level):
+                continue
+            if replica.raft.hear_leader(here.replica, here.term, level):
                 self._host.mark(replica)
             elif replica.leader == peer:
                 replica.sleeps = is_steady and replica.is_idle

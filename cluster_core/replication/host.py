@@ -72,7 +72,7 @@ TABLES_PER_FLUSH: Final = 4.0
 catches up with a restore has thousands to apply.
 """
 
-Heard = tuple[Collection[ReplicaId], Collection[ReplicaId]]
+Heard = tuple[Collection[ReplicaId], Collection[ReplicaId], bool]
 
 
 class _Unsynced:
@@ -145,8 +145,8 @@ class ReplicationHost:
         self.holds = AckBarrier(clock)
         self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max, memory)
         self.storage_error: KotobaError | None = None
-        self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), ())
-        """Returns the following and the unreachable members of a led group (:meth:`Raft.tick`)."""
+        self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), (), False)
+        """Returns the arguments of :meth:`Raft.tick` for a led group."""
         self.on_tick: Callable[[], None] = lambda: None
         """Called after the groups' ticks, so that reads started there share the heartbeat round."""
         self.on_crash: Callable[[BaseException], None] = lambda error: None

@@ -273,6 +273,7 @@ class Server:
             clock,
             self.leaders,
             self.closed,
+            cluster_version=self.router.cluster_version,
             first_number=first_number,
             asked=self.staleness_bound.ask,
             heard=self.staleness_bound.hear,

@@ -73,6 +73,44 @@ def test_an_entry_wakes_the_group_until_all_know_it_is_committed() -> None:
     assert tick(group) == 0
 
 
+def tick_with_level(group: Group, following: tuple[int, ...] = OTHERS) -> bool:
+    """One tick of a leader whose coalesced heartbeats carry the level; True if it quiesces."""
+    group.raft(1).tick(following, set(OTHERS) - set(following), sends_level=True)
+    is_quiescent = group.raft(1).is_quiescent
+    group.stabilize()
+    return is_quiescent
+
+
+def test_a_group_quiesces_at_once_if_the_level_tells_the_commit_index() -> None:
+    group = Group()
+    raft = at_rest(group)
+    raft.propose(b"x")
+    group.stabilize()
+    assert tick_with_level(group)
+    assert raft.level == raft.last_index
+
+
+def test_a_level_below_the_commit_index_needs_a_heartbeat() -> None:
+    group = Group()
+    raft = at_rest(group)
+    group.isolate(3)
+    raft.propose(b"x")
+    group.stabilize()
+    assert [tick_with_level(group, (2,)) for _ in range(2)] == [False, True]
+    assert raft.level < raft.commit
+
+
+def test_a_follower_commits_up_to_a_level_that_its_log_has() -> None:
+    group = Group()
+    at_rest(group)
+    index, term = group.raft(1).propose(b"x")
+    group[1].work()
+    group.deliver(1, 2)
+    assert group.raft(2).hear_leader(1, term, index)
+    assert not group.raft(3).hear_leader(1, term, index)
+    assert [group.raft(follower).commit for follower in OTHERS] == [index, index - 1]
+
+
 def test_a_leader_with_unreplicated_entries_does_not_quiesce() -> None:
     """Its followers have an entry, but no quorum has it on its disks."""
     group = Group()

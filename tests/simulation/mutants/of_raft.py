@@ -26,6 +26,7 @@ from tests.simulation.schedules.elections import elect_without_a_witness
 from tests.simulation.schedules.figure_eight import EACH_ALONE, figure_eight
 from tests.simulation.schedules.quiescence import (
     give_up_a_leadership_at_rest,
+    hear_the_level_before_the_log,
     rest_on_what_one_disk_has,
     write_what_nobody_hears,
 )
@@ -135,6 +136,19 @@ def quiesces_before_commit(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leadership, "_may_quiesce", lax)
 
 
+def commits_the_level_unchecked(patch: pytest.MonkeyPatch) -> None:
+    """A follower commits up to the level of a coalesced heartbeat, whatever entries it has."""
+    hear_leader = Raft.hear_leader
+
+    def trusting(self: Raft, leader: ReplicaId, term: int, level: int = 0) -> bool:
+        hear_leader(self, leader, term, level)
+        if term == self.term and level <= self.last_index:
+            self._log.commit_to(level)
+        return self.has_ready()
+
+    patch.setattr(Raft, "hear_leader", trusting)
+
+
 def counts_heartbeats_as_quorum(patch: pytest.MonkeyPatch) -> None:
     """A leader stays in office on coalesced heartbeats alone, without Raft responses."""
     tick = Leadership.tick
@@ -220,6 +234,14 @@ MUTANTS = [
         rule="a group quiesces only when its whole log is committed",
         scenario=Everywhere(rest_on_what_one_disk_has, IDLE),
         checker="closed timestamps",
+        within=3,
+    ),
+    Mutant(
+        broken=commits_the_level_unchecked,
+        area="Raft",
+        rule="a coalesced heartbeat commits only entries of its own leader",
+        scenario=Everywhere(hear_the_level_before_the_log, IDLE),
+        checker="state machine safety",
         within=3,
     ),
     Mutant(

@@ -10,13 +10,16 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import META_GROUP, NodeId
-from cluster_core.raft.messages import Message
+from cluster_core.raft.messages import Commit, Message
+from cluster_core.replication import heartbeats as beats
+from cluster_core.replication.commit_notices import AWAITED_S
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.server.health import replication_lag_ms
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.quiescence import (
     all_sleep,
     give_up_a_leadership_at_rest,
+    hear_the_level_before_the_log,
     lose_a_round_at_rest,
     rest_on_what_one_disk_has,
     until_asleep,
@@ -31,6 +34,7 @@ from tests.simulation.schedules.steps import (
     replica_of,
     settle,
     update,
+    write,
 )
 
 pytestmark = pytest.mark.simulation
@@ -104,6 +108,88 @@ def test_a_write_wakes_only_its_group_which_then_quiesces_again() -> None:
             assert replica.applied == replica.raft.last_index
 
     play(1, scenario, config=IDLE)
+
+
+async def after_a_beat(node: SimNode) -> None:
+    """Wait until ``node`` has just sent its beats, so that nearly a tick passes before the next."""
+    sender = node.cluster.node.heartbeats
+    number = sender._number
+    await node.world.until(lambda: sender._number > number, 1, "a beat", 0.001)
+
+
+def is_applied(world: World, group: int) -> bool:
+    replicas = [replica_of(node, group) for node in world.nodes]
+    return all(replica.applied == replica.raft.last_index for replica in replicas)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_levels", [True, False])
+def test_a_lone_write_takes_an_append_and_a_response_for_each_follower(
+    raft_messages: list[Message], monkeypatch: pytest.MonkeyPatch, has_levels: bool
+) -> None:
+    if not has_levels:
+        monkeypatch.setattr(beats, "LEVELS_IN_BEATS", 1 << 30)
+
+    async def scenario(world: World) -> None:
+        group, vertex = next(iter((await at_home(world)).items()))
+        await rest(world)
+        leader, _ = leading(world, group)
+        await after_a_beat(leader)
+        raft_messages.clear()
+        await update(leader, vertex, n=1)
+        await world.until(lambda: is_applied(world, group), 0.12, "all apply it", 0.005)
+        await until_asleep(world)
+        kinds = ["Append", "AppendReply", *([] if has_levels else ["Heartbeat", "HeartbeatReply"])]
+        assert Counter(type(message).__name__ for message in raft_messages) == Counter(2 * kinds)
+
+    play(1, scenario, config=IDLE)
+
+
+@pytest.mark.slow
+def test_a_commit_notice_travels_with_the_append_of_another_group(
+    raft_messages: list[Message],
+) -> None:
+    async def scenario(world: World) -> None:
+        vertices = await at_home(world)
+        await rest(world)
+        led = {
+            node: [it for it in vertices if leading(world, it)[0] is node] for node in world.nodes
+        }
+        leader = max(led, key=lambda node: len(led[node]))
+        first, second = led[leader][:2]
+        await after_a_beat(leader)
+        await update(leader, vertices[first], n=1)
+        await asyncio.sleep(2 * AWAITED_S)
+        raft_messages.clear()
+        await update(leader, vertices[second], n=1)
+        assert [it.group for it in raft_messages if isinstance(it, Commit)] == [first, first]
+
+    play(1, scenario, config=IDLE)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("partitions", [1, 2])
+def test_a_reader_on_a_follower_waits_for_no_beat(partitions: int) -> None:
+    """A write to two partitions leaves intents, which the reader waits for."""
+
+    async def scenario(world: World) -> None:
+        vertices = await at_home(world)
+        await rest(world)
+        written = list(vertices.values())[:partitions]
+        leader, _ = leading(world, next(iter(vertices)))
+        await after_a_beat(leader)
+        await write(leader, *written)
+        began = world.loop.time()
+        found = await asyncio.gather(*(read(node, *written) for node in world.nodes))
+        assert found == [[1] * partitions] * len(world.nodes)
+        assert world.loop.time() - began < 4 * AWAITED_S
+
+    play(1, scenario, config=IDLE)
+
+
+@pytest.mark.slow
+def test_a_beat_commits_no_entry_of_a_deposed_leader() -> None:
+    play(1, hear_the_level_before_the_log, config=IDLE)
 
 
 async def stands_still(leader: SimNode) -> None:

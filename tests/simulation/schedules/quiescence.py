@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import KotobaError, OutcomeUnknown
 from cluster_core.graph.requests.operations import UpdateNode
 from tests.simulation.checks.watch import Watch
@@ -21,6 +22,7 @@ from tests.simulation.schedules.steps import (
     leading,
     named,
     replica_of,
+    set_links,
     table_of,
     update,
     write,
@@ -29,6 +31,7 @@ from tests.simulation.schedules.steps import (
 __all__ = [
     "all_sleep",
     "give_up_a_leadership_at_rest",
+    "hear_the_level_before_the_log",
     "lose_a_round_at_rest",
     "rest_on_what_one_disk_has",
     "until_asleep",
@@ -82,6 +85,39 @@ async def rest_on_what_one_disk_has(world: World) -> None:
         await execute(leader, UpdateNode(vertex, {"n": 1}), timeout_ms=50)
     await asyncio.sleep(0.7)  # several ticks, each of which may close a timestamp
     dead.start()
+    await at_rest(world, watch)
+
+
+async def hear_the_level_before_the_log(world: World) -> None:
+    """A deposed leader has an entry that never committed, and its successor's beats arrive first.
+
+    The level in those beats covers the index of that entry.
+    """
+    watch = Watch(world)
+    vertices = await at_home(world)
+    group, vertex = next(iter(vertices.items()))
+    deposed, stale = leading(world, group)
+    others = [node for node in world.nodes if node is not deposed]
+    set_links(world, deposed, *others, cut=True)
+    with suppress(OutcomeUnknown):
+        await execute(deposed, UpdateNode(vertex, {"n": 1}), timeout_ms=50)
+    await world.until(
+        lambda: any(replica_of(node, group).evaluation for node in others), 5, "another leader"
+    )
+    successor = next(node for node in others if replica_of(node, group).evaluation)
+    await world.until(lambda: replica_of(successor, group).sleeps, 5, "it sleeps")
+    world.network.mute.add(successor.address)
+    world.network.heal_all()
+    peers = deposed.cluster.node.peers_up
+    await world.until(lambda: len(peers) == len(others), 5, "it is connected", 0.01)
+
+    async def learn_the_term(cluster: KotobaCluster) -> None:
+        stale.raft.campaign()
+        cluster.node.host.mark(stale)
+
+    await deposed.ask(learn_the_term)
+    await world.until(lambda: stale.raft.level >= stale.raft.last_index, 1, "it hears the level")
+    world.network.mute.clear()
     await at_rest(world, watch)
 
 
