@@ -5,7 +5,8 @@ peer only at the third write. This one reads while it writes: the response may a
 lost connection ends the request within milliseconds. It also times the TCP and the TLS handshake
 separately, and closes the socket of a request that is cancelled during either.
 
-A stream has a chunked body and a connection of its own. Calls reuse idle connections.
+A stream has a connection of its own, and an endless chunked body that its source writes straight to
+the socket: an iterator would cost a task switch for each chunk. Calls reuse idle connections.
 """
 
 from __future__ import annotations
@@ -13,8 +14,8 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import AsyncIterator, Iterable
-from typing import Final, cast
+from collections.abc import Callable, Iterable
+from typing import Final, Protocol, cast
 
 import httptools
 import httpx
@@ -22,7 +23,7 @@ import httpx
 from kotoba_server.http.connections import HEAD_S_MAX
 from kotoba_server.tls import name_in
 
-__all__ = ["SLOW_PEER_S", "DuplexTransport", "port_of", "socket_options"]
+__all__ = ["SLOW_PEER_S", "ChunkSource", "DuplexTransport", "port_of", "socket_options"]
 
 CONNECT_TIMEOUT_S: Final = 1.0
 """Limit for the TCP handshake. The peer's kernel answers it however busy the peer is, so the limit
@@ -57,11 +58,24 @@ def port_of(url: httpx.URL) -> int:
     return url.port or (443 if url.scheme == "https" else 80)
 
 
+class ChunkSource(Protocol):
+    """The body of a stream."""
+
+    def open(self, write: Callable[[bytes], None]) -> None:
+        """Start passing non-empty chunks to ``write``. The head of the request has been sent."""
+
+    def pause(self) -> None:
+        """Stop writing, because the socket is full or closed."""
+
+    def resume(self) -> None: ...
+
+
 class DuplexTransport(httpx.AsyncBaseTransport):
     """Sends a request body until a response arrives or the connection ends.
 
-    The request extension ``certified``, if given, is the server name that the peer's certificate
-    must contain. The timeouts of httpx are ignored: the caller limits the wait for a response.
+    The request extension ``chunks``, a :class:`ChunkSource`, makes the request a stream. The
+    extension ``certified``, if given, is the server name that the peer's certificate must contain.
+    The timeouts of httpx are ignored: the caller limits the wait for a response.
     """
 
     def __init__(
@@ -74,7 +88,7 @@ class DuplexTransport(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         origin = (request.url.scheme, request.url.host, port_of(request.url))
-        if "transfer-encoding" in request.headers:
+        if "chunks" in request.extensions:
             return await self._stream(origin, request)
         exchange = self._take_idle(origin) or await self._connect(origin, request)
         try:
@@ -94,13 +108,11 @@ class DuplexTransport(httpx.AsyncBaseTransport):
 
     async def _stream(self, origin: _Origin, request: httpx.Request) -> httpx.Response:
         exchange = await self._connect(origin, request)
-        pump = asyncio.get_running_loop().create_task(exchange.pump(request))
         try:
+            exchange.stream(request)
             return await exchange.response(request)
         finally:
-            pump.cancel()
             exchange.close()
-            await asyncio.gather(pump, return_exceptions=True)
 
     def _take_idle(self, origin: _Origin) -> _Exchange | None:
         for exchange, (its_origin, expiry) in reversed(self._idle.items()):
@@ -159,8 +171,7 @@ class _Exchange(asyncio.Protocol):
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
         self._parser = httptools.HttpResponseParser(self)
-        self._writable = asyncio.Event()
-        self._writable.set()
+        self._chunks: ChunkSource | None = None
         self.expect_response()
 
     def expect_response(self) -> None:
@@ -194,25 +205,24 @@ class _Exchange(asyncio.Protocol):
         response.request = request
         return response
 
-    async def pump(self, request: httpx.Request) -> None:
-        """Write a request with a chunked body. An error from its body fails the exchange."""
+    def stream(self, request: httpx.Request) -> None:
+        """Write the head of ``request``, and let its source write the body."""
+        del request.headers["content-length"]
+        request.headers["transfer-encoding"] = "chunked"
+        self.send(request)
+        chunks = self._chunks = request.extensions["chunks"]
+        chunks.open(self._write_chunk)
+
+    def _write_chunk(self, chunk: bytes) -> None:
         assert self._transport is not None
-        try:
-            self._transport.write(_head_of(request))
-            assert isinstance(request.stream, httpx.AsyncByteStream)
-            body: AsyncIterator[bytes] = aiter(request.stream)
-            async for chunk in body:
-                # One write, because TLS would encrypt each piece as a separate record.
-                self._transport.write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
-                if not self._writable.is_set():
-                    await self._writable.wait()
-            self._transport.write(b"0\r\n\r\n")
-        except Exception as error:
-            self._fail(error)
+        if not self._transport.is_closing():  # uvloop raises on a closed transport
+            # One write, because TLS would encrypt each piece as a separate record.
+            self._transport.write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
 
     def close(self) -> None:
         self._keeps_alive = False
         self._answer.cancel()
+        self.pause_writing()
         if self._transport is not None:
             # close() would wait until everything queued for a suspended peer is sent.
             self._transport.abort()
@@ -233,16 +243,17 @@ class _Exchange(asyncio.Protocol):
             self._fail(httpx.RemoteProtocolError(f"no HTTP response: {error}"))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._writable.set()
         if self._ends_at_close and exc is None:
             self.on_message_complete()
         self._fail(httpx.ReadError(str(exc) if exc else "the connection was closed"))
 
     def pause_writing(self) -> None:
-        self._writable.clear()
+        if self._chunks is not None:
+            self._chunks.pause()
 
     def resume_writing(self) -> None:
-        self._writable.set()
+        if self._chunks is not None:
+            self._chunks.resume()
 
     # httptools
 

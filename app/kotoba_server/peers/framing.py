@@ -14,7 +14,7 @@ __all__ = ["FRAME_BYTES_MAX", "KEEP_ALIVE", "FrameReader", "frame_header"]
 FRAME_BYTES_MAX: Final = 64 << 20
 """Four times the largest client request body, which leaves room for its envelope."""
 
-KEEP_ALIVE: Final = b"\0\0\0\0"
+KEEP_ALIVE: Final = b""
 
 _HEADER: Final = 4
 

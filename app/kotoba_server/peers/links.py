@@ -24,7 +24,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, Self
+from typing import Final
 
 import httpx
 import msgspec
@@ -75,17 +75,29 @@ hellos that others sent in its name.
 
 
 class Outbox:
-    """Send queue of one stream: an endless request body with one chunk per event-loop iteration.
+    """Send queue of one stream: a ``ChunkSource`` with one chunk per event-loop iteration.
 
     One chunk per frame would be far slower (measured: 11,000 frames a second against 195,000).
     """
 
-    __slots__ = ("_on_open", "_parts", "_waiting", "bytes_queued", "dropped", "idle")
+    __slots__ = (
+        "_call_soon",
+        "_is_paused",
+        "_on_open",
+        "_parts",
+        "_write",
+        "bytes_queued",
+        "dropped",
+        "idle",
+    )
+
+    _write: Callable[[bytes], None]
 
     def __init__(self, on_open: Callable[[], None]) -> None:
-        self._on_open: Callable[[], None] | None = on_open
-        self._parts: deque[bytes] = deque()
-        self._waiting: asyncio.Future[None] | None = None
+        self._on_open = on_open
+        self._call_soon = asyncio.get_running_loop().call_soon
+        self._parts: list[bytes] = []
+        self._is_paused = True
         self.bytes_queued = 0
         self.dropped = 0
         self.idle = True
@@ -98,36 +110,31 @@ class Outbox:
         if self.bytes_queued + size > room and self.bytes_queued:
             self.dropped += 1
             return False
-        self._parts.append(frame_header(frame))
-        self._parts.append(frame)
+        if not self._parts:
+            self._call_soon(self._flush)
+        self._parts += frame_header(frame), frame
         self.bytes_queued += size + 4
         self.idle = False
-        self._wake()
         return True
 
-    def put_keep_alive(self) -> None:
-        self._parts.append(KEEP_ALIVE)
-        self.bytes_queued += len(KEEP_ALIVE)
-        self._wake()
+    def _flush(self) -> None:
+        if self._parts and not self._is_paused:
+            chunk = b"".join(self._parts)
+            self._parts.clear()
+            self.bytes_queued = 0
+            self._write(chunk)
 
-    def _wake(self) -> None:
-        if self._waiting is not None and not self._waiting.done():
-            self._waiting.set_result(None)
+    def open(self, write: Callable[[bytes], None]) -> None:
+        self._write = write
+        self.resume()
+        self._on_open()
 
-    def __aiter__(self) -> Self:
-        return self
+    def pause(self) -> None:
+        self._is_paused = True
 
-    async def __anext__(self) -> bytes:
-        if self._on_open is not None:
-            on_open, self._on_open = self._on_open, None
-            on_open()
-        if not self._parts:
-            self._waiting = asyncio.get_running_loop().create_future()
-            await self._waiting
-        chunk = b"".join(self._parts)
-        self._parts.clear()
-        self.bytes_queued = 0
-        return chunk
+    def resume(self) -> None:
+        self._is_paused = False
+        self._call_soon(self._flush)
 
 
 class Inbound:
@@ -219,7 +226,7 @@ class PeerLink:
         self._heard += late_s
         if self.outbox is not None:
             if self.outbox.idle:
-                self.outbox.put_keep_alive()
+                self.outbox.put(KEEP_ALIVE)
             self.outbox.idle = True
         if now >= self.silent_at:
             self._note("is silent", logging.WARNING, _LOST)
@@ -374,8 +381,7 @@ class PeerLink:
         proof = self._context.secret.stream(session)
         response = await self._context.streams.post(
             f"{self._context.scheme}://{self.address}{STREAM}",
-            content=outbox,
-            extensions={"certified": name_of(self.peer)},
+            extensions={"chunks": outbox, "certified": name_of(self.peer)},
             headers={PROOF_HEADER: proof.decode(), NODE_HEADER: self._context.hello().node_id},
         )
         if response.status_code == httpx.codes.OK:

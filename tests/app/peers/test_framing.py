@@ -32,7 +32,7 @@ def test_a_chunk_gives_all_its_frames_at_once() -> None:
 
 
 def test_keep_alives_are_not_delivered() -> None:
-    assert FrameReader().feed(KEEP_ALIVE + stream_of([b"a"]) + KEEP_ALIVE) == [b"a"]
+    assert FrameReader().feed(stream_of([KEEP_ALIVE, b"a", KEEP_ALIVE])) == [b"a"]
 
 
 def test_an_oversized_frame_is_refused_by_its_header() -> None:

@@ -246,9 +246,24 @@ async def test_a_full_queue_drops_the_newest_frames() -> None:
     assert outbox.put(b"small")
     assert not outbox.put(half)
     assert outbox.dropped == 1
-    chunk = await anext(outbox)
-    assert chunk == frame_header(half) + half + frame_header(b"small") + b"small"
+    chunks: list[bytes] = []
+    outbox.open(chunks.append)
+    await asyncio.sleep(0)
+    assert chunks == [frame_header(half) + half + frame_header(b"small") + b"small"]
     assert outbox.put(half)
+
+
+async def test_frames_wait_while_the_socket_is_full_and_then_leave_as_one_chunk() -> None:
+    outbox, chunks = Outbox(lambda: None), []
+    outbox.open(chunks.append)
+    outbox.pause()
+    for frame in (b"a", b"b"):
+        outbox.put(frame)
+        await asyncio.sleep(0)
+    assert chunks == []
+    outbox.resume()
+    await asyncio.sleep(0)
+    assert chunks == [b"\0\0\0\1a\0\0\0\1b"]
 
 
 async def test_a_full_queue_reserves_room_for_small_frames() -> None:
