@@ -7,13 +7,14 @@ peer as the number of milliseconds left.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from functools import partial
 from typing import Annotated, Any, Final, TypeVar
 
 from msgspec import Meta
 
-__all__ = ["Expiry", "Milliseconds", "Ticker", "in_ms", "left_ms", "within"]
+__all__ = ["Alarm", "Expiry", "Milliseconds", "Ticker", "in_ms", "left_ms", "within"]
 
 _T = TypeVar("_T")
 
@@ -58,6 +59,41 @@ class Ticker:
 _EARLY: Final = 0.05
 
 
+class Alarm:
+    """One timer for many deadlines, most of which are never reached.
+
+    ``ring()`` is called at most :data:`EXPIRY_S` after the earliest deadline, and sets those again
+    that are still ahead. Polling at that interval instead would wake a lightly loaded server once
+    more for each request.
+    """
+
+    def __init__(self, ring: Callable[[], None]) -> None:
+        self._ring = ring
+        self._timer: asyncio.TimerHandle | None = None
+        self._at = math.inf
+
+    def set(self, deadline: float) -> None:
+        if self._timer is None or deadline + EXPIRY_S < self._at:
+            self.cancel()
+            loop = asyncio.get_running_loop()
+            delay_s = min(max(deadline - loop.time(), 0.0) + EXPIRY_S, _ALARM_S_MAX)
+            self._at = loop.time() + delay_s
+            self._timer = loop.call_later(delay_s, self._fire)
+
+    def cancel(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _fire(self) -> None:
+        self._timer = None
+        self._ring()
+
+
+_ALARM_S_MAX: Final = 0.25
+"""An alarm rings at least this often, so that its owner forgets what has completed."""
+
+
 class Expiry:
     """Fails futures with ``late()`` at their deadlines, using one shared timer.
 
@@ -66,12 +102,12 @@ class Expiry:
 
     def __init__(self, late: Callable[[], Exception]) -> None:
         self._late = late
+        self._alarm = Alarm(self._look)
         self._watched: list[tuple[float, asyncio.Future[Any]]] = []
 
     def watch(self, future: asyncio.Future[_T], deadline: float) -> asyncio.Future[_T]:
         """Return ``future``, which now completes at most :data:`EXPIRY_S` after ``deadline``."""
-        if not self._watched:
-            future.get_loop().call_later(EXPIRY_S, self._look)
+        self._alarm.set(deadline)
         self._watched.append((deadline, future))
         return future
 

@@ -22,6 +22,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 
+from cluster_core.common.deadlines import Alarm
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.supervision import spawn
 from cluster_core.common.tracing import is_traced, origin_of_work, working_for
@@ -58,9 +59,6 @@ RAFT_FRAME_BYTES: Final = 4 << 20
 """Larger sets of Raft messages are split across frames. A returning server may lack a megabyte in
 each group, and one frame with all of it would exceed the stream's limit.
 """
-
-EXPIRE_EVERY_S: Final = 0.02
-"""The resolution of request timeouts."""
 
 
 class Frame(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -150,7 +148,7 @@ class PeerRpc:
         self._prompt: dict[str, InlineHandler] = {}
         self.last_request = first_request
         self._pending: dict[int, tuple[NodeId, asyncio.Future[bytes], float]] = {}
-        self._expiring: asyncio.TimerHandle | None = None
+        self._alarm = Alarm(self._expire)
         self._tasks: set[asyncio.Task[None]] = set()
         self._up: set[NodeId] = set()
         self._is_traced: Final = is_traced()
@@ -283,11 +281,9 @@ class PeerRpc:
     def expect(self, peer: NodeId, *, deadline: float) -> tuple[int, asyncio.Future[bytes]]:
         """Allocate a request id that ``peer`` may respond to once, and the response's future."""
         self.last_request += 1
-        loop = asyncio.get_running_loop()
-        future: asyncio.Future[bytes] = loop.create_future()
+        future: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._pending[self.last_request] = (peer, future, deadline)
-        if self._expiring is None:
-            self._expiring = loop.call_later(EXPIRE_EVERY_S, self._expire)
+        self._alarm.set(deadline)
         return self.last_request, future
 
     def _expire(self) -> None:
@@ -295,14 +291,14 @@ class PeerRpc:
 
         All requests share one timer. One each would add a tenth to the cost of a forwarded write.
         """
-        loop = asyncio.get_running_loop()
-        now = loop.time()
+        now = asyncio.get_running_loop().time()
         late = [key for key, (_, _, deadline) in self._pending.items() if deadline <= now]
         for key in late:
             _, future, _ = self._pending.pop(key)
             if not future.done():
                 future.set_exception(OutcomeUnknown("no response in time"))
-        self._expiring = loop.call_later(EXPIRE_EVERY_S, self._expire) if self._pending else None
+        if self._pending:
+            self._alarm.set(min(deadline for _, _, deadline in self._pending.values()))
 
     def forget(self, request_id: int) -> None:
         """Stop waiting for a response."""
@@ -370,8 +366,7 @@ class PeerRpc:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        if self._expiring is not None:
-            self._expiring.cancel()
+        self._alarm.cancel()
         for _, future, _ in self._pending.values():
             if not future.done():
                 future.set_exception(OutcomeUnknown("this server is stopping"))

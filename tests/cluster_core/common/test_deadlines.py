@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.common.deadlines import EXPIRY_S, Expiry, Ticker
+from cluster_core.common.deadlines import EXPIRY_S, Alarm, Expiry, Ticker
 from tests.simulation.harness.loop import SimLoop
 
 
@@ -64,6 +64,18 @@ def test_an_early_timer_does_not_tick_twice() -> None:
         await asyncio.sleep(0.0999)
         await looks.next()
         assert clock() == pytest.approx(began + 0.2)
+
+    run(scenario())
+
+
+def test_an_alarm_rings_once_for_the_earliest_deadline() -> None:
+    async def scenario() -> None:
+        clock, rings = asyncio.get_running_loop().time, []
+        alarm, began = Alarm(lambda: rings.append(clock())), clock()
+        for wait_s in (5.0, 0.1, 0.2):
+            alarm.set(began + wait_s)
+        await asyncio.sleep(10)
+        assert rings == [pytest.approx(began + 0.1 + EXPIRY_S)]
 
     run(scenario())
 
