@@ -366,9 +366,9 @@ async def test_a_newer_version_rolls_out_one_server_at_a_time(
             lambda: caplog.text.count("refuses this server: the program of a is too old") == 2
         )
         assert not a.is_up(c)
-        agreed = re.findall(r"connected to (\w) at \S+ protocol (\d)", caplog.text)
+        agreed = re.findall(r"connected to (\w) at \S+ protocol (\d+)", caplog.text)
         old, new = str(ours), str(ours + 1)
-        assert sorted(agreed) == [("a", old), ("b", old), ("b", new), ("c", new)]
+        assert sorted(agreed) == sorted([("a", old), ("b", old), ("b", new), ("c", new)])
 
 
 async def test_an_oversized_frame_ends_an_established_stream() -> None:
