@@ -15,8 +15,11 @@ from cluster_core.txn import executor, participant
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.resolution import Committed, IntentResolver
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
-from tests.simulation.mutants.hunt import Mutant, Whole
+from tests.simulation.clients.detach import HUB_LIMITS
+from tests.simulation.harness.world import SIM_CONFIG
+from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
+from tests.simulation.schedules.transactions import die_before_detaching
 
 __all__ = ["MUTANTS"]
 
@@ -121,11 +124,9 @@ MUTANTS = [
         broken=deletes_edges_before_the_commit,
         area=AREA,
         rule="a hub's edges are deleted only after the commit",
-        scenario=Whole(HUBS),
-        checker="closed timestamps",
-        message=PARTIAL_DELETION,
-        first=1,
-        quick=False,
+        scenario=Everywhere(die_before_detaching, replace(SIM_CONFIG, limits=HUB_LIMITS)),
+        checker="schedule",
+        within=3,
     ),
     Mutant(
         broken=skips_a_chunk,

@@ -26,7 +26,7 @@ from tests.simulation.harness.point_reads import PointReader
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.mutants.of_transactions import reads_at_its_moment
 from tests.simulation.runs import Plan
-from tests.simulation.schedules.steps import IDLE, TWO_PARTITIONS
+from tests.simulation.schedules.steps import FIVE_PARTITIONS, IDLE, TWO_PARTITIONS
 from tests.simulation.schedules.strict_reads import (
     LONG_TERMS,
     change_leaders_under_a_snapshot,
@@ -37,6 +37,7 @@ from tests.simulation.schedules.strict_reads import (
     read_what_is_being_resolved,
     read_what_was_promised,
     read_where_a_voter_has_left,
+    resolve_during_a_read,
     write_above_a_snapshot,
 )
 from tests.simulation.strict import run_strict
@@ -298,10 +299,9 @@ MUTANTS = [
         broken=misses_intents_resolved_during_a_read,
         area=AREA,
         rule="a strong read sees intents that are resolved while it runs",
-        scenario=run_strict,
-        checker="strict",
-        within=120,  # one seed in sixteen shows it
-        quick=False,
+        scenario=Everywhere(resolve_during_a_read, FIVE_PARTITIONS),
+        checker="schedule",
+        within=3,
     ),
     Mutant(
         broken=acknowledges_held_writes_under_load,

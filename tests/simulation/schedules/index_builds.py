@@ -118,9 +118,10 @@ async def claim_after_a_drop(world: World) -> None:
 async def declare_over_an_intent(world: World) -> None:
     """An index is declared while the only vertices with its label are in unresolved intents."""
     watch, node = Watch(world), world.nodes[0]
-    vertices = await at_home(world)
+    home, *others = (await at_home(world)).values()
+    labelled = [UpdateNode(it, {"email": it.hex()}, ("Person",)) for it in others]
     with held(IntentResolver, "finish"):
-        await transact(node, *(UpdateNode(it, {"n": 1}) for it in vertices.values()), person())
+        await transact(node, UpdateNode(home, {"n": 1}), *labelled)
         await declare(node)
         await asyncio.sleep(0.3)
     await until_index_is(node, "ready")

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cluster_core.catalog.partition_indexes import PartitionIndexes
-from cluster_core.common.types import group_of
+from cluster_core.common.types import Digest, group_of
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, OutcomeUnknown
 from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
@@ -32,6 +32,7 @@ from cluster_core.graph.requests.operations import (
 )
 from cluster_core.scan.plan import FindEdges, FindNodes
 from cluster_core.txn.key_owners import KeyOwners
+from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.invariants.unique_ownership import ONLY
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
@@ -313,18 +314,34 @@ async def merge_what_was_just_changed(world: World) -> None:
     edge = await execute(node, CreateEdge("WROTE", source, target, {"role": "0"}))
     for number in range(1, 9):
         role: dict[str, Value] = {"role": str(number)}
-        await transact(node, UpdateNode(home, {"n": 1}), UpdateEdge(edge.digest, role, source))
         merging = MergeEdge(label="WROTE", source=source, target=target, key=role)
-        merged = await _find(world.nodes[number % 3], FindingOperation(merging))
+        change = UpdateEdge(edge.digest, role, source)
+        _, merged = await _merge_over_an_intent(world.nodes[number % 3], home, change, merging)
         assert merged.digest == edge.digest, "a merge does not see what was acknowledged"
     await at_rest(world, watch, history)
 
 
+async def _merge_over_an_intent(
+    node: SimNode, home: Digest, write: CreateEdge | UpdateEdge, merge: MergeEdge
+) -> tuple[OperationResult, OperationResult]:
+    """Send ``merge`` while ``write`` is acknowledged but unresolved. Return both results."""
+    with held(IntentResolver, "finish"):
+        written = await transact(node, UpdateNode(home, {"n": 1}), write)
+        merging = asyncio.ensure_future(_find(node, FindingOperation(merge)))
+        await asyncio.sleep(0.1)
+    return written.results[1], await merging
+
+
 async def merge_an_edge_at_two_nodes(world: World) -> None:
-    """Two servers concurrently merge the same edge between two partitions."""
+    """An edge is merged while an equal one is an intent, and another by two servers at once."""
     watch, history = Watch(world), History()
-    vertices = list((await at_home(world)).values())
-    merging = FindingOperation(MergeEdge(label=ONLY, source=vertices[0], target=vertices[1]))
+    home, source, target, *_ = (await at_home(world)).values()
+    merge = MergeEdge(label=ONLY, source=source, target=target)
+    created, merged = await _merge_over_an_intent(
+        world.nodes[0], home, CreateEdge(ONLY, source, target), merge
+    )
+    assert merged.digest == created.digest, "a merge does not see what was acknowledged"
+    merging = FindingOperation(MergeEdge(label=ONLY, source=target, target=source))
     one, other = await asyncio.gather(*(_find(node, merging) for node in world.nodes[:2]))
     assert one.digest == other.digest, "two merges have made two edges"
     await at_rest(world, watch, history)

@@ -15,10 +15,12 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.types import META_GROUP, Digest
+from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_runner import QUIET_ROUNDS
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.raft import Role
+from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.world import SimNode, World
@@ -30,6 +32,7 @@ from tests.simulation.schedules.steps import (
     at_rest,
     at_three_leaders,
     hand_over,
+    held,
     leading,
     named,
     read,
@@ -52,6 +55,7 @@ __all__ = [
     "read_what_is_being_resolved",
     "read_what_was_promised",
     "read_where_a_voter_has_left",
+    "resolve_during_a_read",
     "stands",
     "until_quiet",
     "write_above_a_snapshot",
@@ -80,6 +84,21 @@ async def read_what_is_being_resolved(world: World) -> None:
     reading = asyncio.ensure_future(read(other, vertices[group]))
     await asyncio.sleep(0.1)
     world.network.heal(home.address, other.address)
+    assert await reading == [1], "a read does not see what was acknowledged before it"
+    await at_rest(world, watch)
+
+
+async def resolve_during_a_read(world: World) -> None:
+    """An acknowledged transaction's intent is resolved just after a read has got its timestamp."""
+    watch = Watch(world)
+    vertices = await at_home(world)
+    (own, home), (group, other), _ = at_three_leaders(world, vertices).items()
+    with held(Reads, "strong", after=True) as reads:
+        with held(IntentResolver, "finish"):
+            await write(home, vertices[own], vertices[group])
+            reading = asyncio.ensure_future(read(other, vertices[group]))
+            await world.until(lambda: bool(reads), 1, "it has a timestamp", every=0.001)
+        await asyncio.sleep(0.1)
     assert await reading == [1], "a read does not see what was acknowledged before it"
     await at_rest(world, watch)
 

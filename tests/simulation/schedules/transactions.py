@@ -15,18 +15,29 @@ import pytest
 
 from cluster_core.common.types import Digest
 from cluster_core.errors import Conflict, KotobaError, OutcomeUnknown
-from cluster_core.graph.requests.operations import BatchOperation, UpdateNode
+from cluster_core.graph.requests.operations import (
+    BatchOperation,
+    CreateEdge,
+    DeleteNode,
+    UpdateNode,
+)
+from cluster_core.scan.plan import FindEdges
 from cluster_core.storage import keys
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
+from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
 from tests.simulation.schedules.steps import (
     FIVE_PARTITIONS,
+    HeldUp,
+    ask,
     at_home,
     at_rest,
     at_three_leaders,
     create,
+    execute,
     hang_syncs,
+    leading,
     read,
     replica_of,
     silence,
@@ -40,6 +51,7 @@ __all__ = [
     "OBLIVIOUS",
     "abort_what_nobody_committed",
     "commit_what_was_forgotten",
+    "die_before_detaching",
     "lose_a_prepare",
     "lose_a_resolution",
     "lose_again_and_again",
@@ -160,6 +172,26 @@ async def time_out_while_committing(world: World) -> None:
     with pytest.raises(OutcomeUnknown):
         await writing
     await _require_atomic(world, watch, written)
+
+
+async def die_before_detaching(world: World) -> None:
+    """The coordinator of a chunked deletion dies when all its participants have prepared."""
+    watch = Watch(world)
+    (group, hub), *others = (await at_home(world)).items()
+    home, _ = leading(world, group)
+    count = world.config.limits.detach_step_edges_max + 1
+    edges = [CreateEdge("T", hub, others[number % len(others)][1]) for number in range(count)]
+    made = await transact(home, *edges)
+    committing = HeldUp(home.cluster.node.executor._transactions, "_commit")
+    deleting = asyncio.ensure_future(execute(home, DeleteNode(hub, detach=True)))
+    await committing.begun()
+    await asyncio.sleep(0.2)
+    await home.crash()
+    with suppress(ProcessDied):
+        await deleting
+    await at_rest(world, watch)
+    found = await ask(home, FindEdges(limit=2 * count))
+    assert len(found.rows) == len(made.results), "an aborted deletion has removed edges"
 
 
 async def lose_again_and_again(world: World) -> None:
