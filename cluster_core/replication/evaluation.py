@@ -166,6 +166,10 @@ class Evaluation:
         """The newest unapplied version of each key, if it is above ``since``."""
         return [(key, ahead[1]) for key, ahead in self._versions.items() if ahead[0] > since]
 
+    def all_in_flight(self) -> list[tuple[bytes, bytes]]:
+        """Every unapplied version, including those that a later one replaces."""
+        return [version for draft in self._flight for version in draft.versions]
+
     def hides_version(self, timestamp: Timestamp) -> bool:
         """True if a version at or below ``timestamp`` may be in flight.
 

@@ -360,6 +360,7 @@ class Server:
         transactions = TwoPhaseCommit(
             self.router,
             self.participant,
+            self.validation,
             self._resolver,
             recovery,
             deletion,

@@ -240,6 +240,10 @@ def change(group: GroupId, timestamp: Timestamp, name: Name) -> bytes:
     return _GROUP(group) + CHANGE + _U64(timestamp) + name[:ID_BYTES]
 
 
+def change_time(key: bytes) -> Timestamp:
+    return int.from_bytes(key[3:11], "big")
+
+
 def dedupe(group: GroupId, request: bytes) -> bytes:
     return _GROUP(group) + DEDUPE + request
 

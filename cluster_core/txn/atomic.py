@@ -58,11 +58,15 @@ from cluster_core.txn.read_validation import (
 )
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
-__all__ = ["AtomicExecutor"]
+__all__ = ["UNLOCKED_ATTEMPTS", "AtomicExecutor"]
 
 LOOKS_AT_ONCE: Final = 8
 """Partitions queried concurrently to decompose a large statement, at a few milliseconds each."""
 
+UNLOCKED_ATTEMPTS: Final = 2
+"""After so many failed attempts, predicate reads are locked in all partitions. Without the locks,
+new writers can keep an old transaction waiting.
+"""
 
 Parts = list[tuple[int, int, Part]]
 """(operation index, partition, part) triples."""
@@ -105,6 +109,7 @@ class AtomicExecutor:
         looks = wanted(item.operations, count, known.unique_indexes, known.edge_indexes)
         claims = EdgeClaims(self._owners, count)
         begin: Timestamp = 0
+        failures = 0
         while True:
             released: asyncio.Future[None] | None = None
             decomposed = await self._decompose(item, looks, deadline)
@@ -134,6 +139,8 @@ class AtomicExecutor:
                     return _ended(begun)
             if not await backoff.pause(released):
                 raise Conflict("another transaction holds a conflicting lock; try again")
+            if (failures := failures + 1) == UNLOCKED_ATTEMPTS:
+                item = item.with_locked_predicates(range(count))
             await claims.look_up_owners(deadline)
             looks = wanted(item.operations, count, edge_indexes=evaluation.edge_indexes, again=True)
 
@@ -219,11 +226,16 @@ class AtomicExecutor:
         replica.require_open()
         if not (item.operations or item.write_sets):
             return self._remember(item, replica, draft, deadline)
-        parts: Parts = [(0, partition, read_set) for partition, read_set in item.read_set]
-        parts += decomposed()
+        parts = list(decomposed())
         for hub in item.hubs:
             parts += [(0, partition, HoldEdges(hub)) for partition in range(self._partition_count)]
-        if item.segmented or any(partition != item.partition for _, partition, _ in parts):
+        unlocked: list[GroupId] = []
+        if item.predicates is not None:
+            item = item.with_locked_predicates({item.partition, *(part[1] for part in parts)})
+            locked = dict(item.read_set)
+            unlocked = [group_of(one) for one in range(self._partition_count) if one not in locked]
+        parts = [*((0, partition, read_set) for partition, read_set in item.read_set), *parts]
+        if unlocked or item.segmented or any(part[1] != item.partition for part in parts):
             request = Request(
                 item.partition,
                 item.places(),
@@ -233,6 +245,8 @@ class AtomicExecutor:
                 detach=b"".join(item.hubs),
                 segmented=item.segmented,
                 answer=item.answer or b"",
+                predicates=item.predicates,
+                unlocked=unlocked,
             )
             return self._transactions.begin(request, parts, self._begin_of_attempt(begin))
         return self._write(item, parts, replica, evaluation, draft, deadline)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 import msgspec
 
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.errors import Conflict, KotobaError, NoLeader, Outdated, RequestError
 from cluster_core.graph.evaluation.parts import Answer, Part
+from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.txn.items import result_of
 from cluster_core.txn.records import PrepareItem, RecordState, TransactionRecord
@@ -39,6 +41,9 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """A statement's response, to be stored in the idempotency record."""
     segmented: bool = False
     """The parts are prepared in segments (``segmented_prepare.py``)."""
+    predicates: ReadSet | None = None
+    unlocked: Sequence[GroupId] = ()
+    """The groups without parts, in which a validation round checks ``predicates``."""
 
 
 class _Share:
@@ -161,8 +166,11 @@ class Transaction:
         return TransactionResult(results, self.commit)
 
     def record(self) -> TransactionRecord:
-        """Return the COMMITTED record, which lists the groups that hold an intent."""
-        groups, detach = sorted(self.holding), self.request.detach
+        """Return the COMMITTED record, which lists the groups whose intents outlast the commit."""
+        detach = self.request.detach
+        groups = sorted(
+            self.holding if detach or self.request.segmented else self.holding - {self.home}
+        )
         return TransactionRecord(
             RecordState.COMMITTED, self.begin, self.commit, groups, b"", detach
         )

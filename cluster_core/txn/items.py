@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
@@ -51,7 +51,7 @@ class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
 class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     """A multi-operation transaction, routed to its home ``partition``.
 
-    The home is chosen by the Idempotency-Key, or else is that of the first operation. Results come
+    The home is chosen by the Idempotency-Key, or else is one that is written. Results come
     in operation order, unless ``workers`` lists the operation index for each result. That keeps the
     stored response usable when a retry resolves keyed operations differently.
 
@@ -77,6 +77,8 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     """The write sets are prepared in segments (``segmented_prepare.py``)."""
     hubs: list[EntityId] = []
     """Vertices that the write sets delete, and whose remaining edges are deleted in chunks."""
+    predicates: ReadSet | None = None
+    """The read set of all partitions that ``read_set`` omits. It needs no lock there."""
 
     def __post_init__(self) -> None:
         if not (self.operations or self.write_sets or self.segmented or self.dedupe):
@@ -86,6 +88,22 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
         """Count the operations, or the entities that the write sets change."""
         packed = sum(len(one.changes) + len(one.deleted_edges) for _, one in self.write_sets)
         return len(self.operations) + packed
+
+    def with_unlocked_predicates(self) -> TransactionItem:
+        """Replace the equal read sets that hold only predicates by ``predicates``."""
+        listed = [pair for pair in self.read_set if pair[1].entries or pair[1].lists]
+        if len(listed) == len(self.read_set):
+            return self
+        any_one = self.read_set[0][1]
+        predicates = ReadSet(any_one.since, [], [], any_one.sieves)
+        return msgspec.structs.replace(self, read_set=listed, predicates=predicates)
+
+    def with_locked_predicates(self, partitions: Iterable[Partition]) -> TransactionItem:
+        """Add ``predicates`` to ``read_set`` for those of ``partitions`` that it omits."""
+        if self.predicates is None:
+            return self
+        read_set = dict.fromkeys(partitions, self.predicates) | dict(self.read_set)
+        return msgspec.structs.replace(self, read_set=sorted(read_set.items()))
 
     def places(self) -> list[tuple[int, Partition]]:
         """Return the operation index and the entity's partition for each result."""

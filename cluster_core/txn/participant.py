@@ -66,6 +66,7 @@ from cluster_core.txn.records import (
 __all__ = [
     "BEGIN_FLOOR",
     "CHECK",
+    "LOCK_WAIT_S",
     "PARTS_PER_TURN",
     "SHOW",
     "LocksHeld",

@@ -9,6 +9,8 @@ its transaction is decided:
 3. **Future writes.** The read set is stored in the transaction's intent, so later leaders know it
    too, and it blocks every write that would touch it.
 
+A validation round (``validation_round.py``) takes steps 1 and 2 only.
+
 Read sets do not conflict with each other, and snapshot reads never wait for them. While none is
 held, a write pays for a single check.
 
@@ -27,7 +29,7 @@ from itertools import islice
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import ID_BYTES, EntityId, id_of
+from cluster_core.common.types import ID_BYTES, EntityId, Timestamp, id_of
 from cluster_core.errors import Conflict, NoLeader, Outdated
 from cluster_core.graph.evaluation.parts import Part, decode_change
 from cluster_core.graph.evaluation.read_set import ReadSet, ReadSetMatcher
@@ -68,14 +70,22 @@ def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
 # 1. Past writes.
 
 
-def validate_read_set(evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig) -> None:
-    """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
-    validate_except_lists(evaluation, read_set, limits)
+def validate_read_set(
+    evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig, *, is_unlocked: bool = False
+) -> None:
+    """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check.
+
+    A transaction that locks its reads takes effect later, so an entity may have matched a predicate
+    in between. One that ``is_unlocked`` took effect at some earlier time, so every version counts.
+    """
+    validate_except_lists(evaluation, read_set, limits, is_unlocked=is_unlocked)
     if evaluation.is_written_after(read_set.since) and _has_newer_list(evaluation, read_set):
         raise _changed()
 
 
-def validate_except_lists(evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig) -> None:
+def validate_except_lists(
+    evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig, *, is_unlocked: bool = False
+) -> None:
     """Like :func:`validate_read_set`, but leave out the applied entries of adjacency lists."""
     _require_history(evaluation, read_set)
     if _has_dropped_index(evaluation, read_set):
@@ -85,8 +95,8 @@ def validate_except_lists(evaluation: Evaluation, read_set: ReadSet, limits: Lim
     footprint = ReadSetMatcher(read_set)
     if (
         _has_newer_entry(evaluation, read_set)
-        or _has_newer_change(evaluation, footprint, limits.validated_changes_max)
-        or _has_newer_in_flight(evaluation, footprint)
+        or _has_newer_change(evaluation, footprint, limits.validated_changes_max, is_unlocked)
+        or _has_newer_in_flight(evaluation, footprint, is_unlocked)
     ):
         raise _changed()
 
@@ -148,22 +158,22 @@ def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
     return False
 
 
-def _has_newer_change(evaluation: Evaluation, footprint: ReadSetMatcher, most: int) -> bool:
-    """Check the predicate reads against the snapshot and newest versions, ignoring those
-    between.
-    """
+def _has_newer_change(
+    evaluation: Evaluation, footprint: ReadSetMatcher, most: int, every_version: bool
+) -> bool:
+    """Check the predicate reads against the snapshot, and the newest or every later version."""
     read_set, group = footprint.read_set, evaluation.group
     if not read_set.sieves:
         return False
     end = keys.after(keys.table_prefix(group, keys.CHANGE))
     changes = evaluation.stored(keys.change(group, read_set.since + 1, b""), end)
-    suspects: dict[bytes, None] = {}
+    suspects: list[tuple[bytes, Timestamp]] = []
     for key, value in islice(changes, most):
         change = decode_change(key[-ID_BYTES:], value)
         kind = EDGE if change.op.endswith("edge") else VERTEX
         labels = change.labels + change.before
         if any(sieve.admits(kind, labels) for sieve in read_set.sieves):
-            suspects[keys.entity(group, change.entity)] = None
+            suspects.append((keys.entity(group, change.entity), keys.change_time(key)))
     if next(changes, None) is not None:
         detail = (
             f"a partition had over {most} changes while this transaction searched the graph; look "
@@ -171,14 +181,21 @@ def _has_newer_change(evaluation: Evaluation, footprint: ReadSetMatcher, most: i
         )
         name = "validated_changes_max"
         raise Outdated(f"{detail} ({name})", limit=most, name=name)
-    newest = ((user_key, evaluation.record(user_key)) for user_key in suspects)
-    return _differs(evaluation, footprint, newest)
+    if every_version:
+        newer = ((user_key, evaluation.stored_at(user_key, at)) for user_key, at in suspects)
+    else:
+        newer = ((user_key, evaluation.record(user_key)) for user_key in dict(suspects))
+    return _differs(evaluation, footprint, newer)
 
 
-def _has_newer_in_flight(evaluation: Evaluation, footprint: ReadSetMatcher) -> bool:
+def _has_newer_in_flight(
+    evaluation: Evaluation, footprint: ReadSetMatcher, every_version: bool
+) -> bool:
     since = footprint.read_set.since
     if footprint.read_set.sieves and evaluation.hides_version(since):
         raise Conflict("the leader has not yet applied the data that was read")
+    if every_version and footprint.read_set.sieves:
+        return _differs(evaluation, footprint, evaluation.all_in_flight())
     return _differs(evaluation, footprint, evaluation.in_flight(since))
 
 

@@ -10,6 +10,17 @@ of consensus:
    is committed with that entry, and the client gets its response.
 3. *Finish*: in the background the intents become versions (``resolution.py``).
 
+A predicate read concerns every partition. In those where the transaction has no other part, it is
+validated without a log entry (``validation_round.py``). The home is then prepared too, and once all
+intents are applied, the coordinator fixes the commit timestamp C and runs the round:
+
+- A conflicting write that the round does not see is above C, under any leader.
+- The transaction takes effect when the round begins. All its reads are current then, and all its
+  writes are locked, so whoever reads them later waits for the outcome.
+- Of two such transactions that conflict, at least one sees the intents of the other.
+- C is no longer the newest timestamp when the home commits. Its intent keeps snapshots, closed
+  timestamps and garbage collection from passing C, as in any participant.
+
 The coordinator may abort on its own until it proposes the commit, and if that entry is known to be
 lost. If its outcome is unknown, only the home's log can tell, and recovery asks it
 (``recovery.py``).
@@ -52,6 +63,7 @@ from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, remember_batch
 from cluster_core.txn.participant import (
+    LOCK_WAIT_S,
     LocksHeld,
     Participant,
     PartsRefused,
@@ -71,6 +83,7 @@ from cluster_core.txn.records import (
 from cluster_core.txn.recovery import Recovery
 from cluster_core.txn.resolution import IntentResolver
 from cluster_core.txn.segmented_prepare import SegmentedPrepare
+from cluster_core.txn.validation_round import ValidationRounds
 
 __all__ = ["TwoPhaseCommit"]
 
@@ -82,6 +95,9 @@ release. If a partition is unresponsive, about half is left to execute the edges
 FINISH_WAIT_S_MAX: Final = 30.0
 """The longest that the response to a committed transaction waits for its background work."""
 
+REVALIDATE_S: Final = 0.004
+"""The pause before a validation round is repeated, while it waits for a younger transaction."""
+
 _decode_answers = message_decoder(list[Prepared])
 
 
@@ -92,6 +108,7 @@ class TwoPhaseCommit:
         self,
         router: Router,
         participant: Participant,
+        validation: ValidationRounds,
         resolver: IntentResolver,
         recovery: Recovery,
         deletion: EdgeDeletion,
@@ -101,6 +118,7 @@ class TwoPhaseCommit:
     ) -> None:
         self._router = router
         self._participant = participant
+        self._validation = validation
         self._resolver = resolver
         self._recovery = recovery
         self._deletion = deletion
@@ -121,7 +139,7 @@ class TwoPhaseCommit:
         transaction = Transaction(request, self._random.randbytes(16), begin)
         for index, partition, part in parts:
             transaction.add(index, partition, part)
-        if request.detach:
+        if request.detach or request.unlocked:
             transaction.make_home_participant()
         return transaction
 
@@ -142,7 +160,7 @@ class TwoPhaseCommit:
         return value is not None and decode_transaction(value).state is RecordState.STAGING
 
     async def run(self, transactions: Sequence[Transaction], deadline: float) -> None:
-        """Run one attempt of each transaction. A bundle or a segmented one must run alone."""
+        """Run one attempt of each transaction. A bundle or a statement must run alone."""
         fresh = [transaction for transaction in transactions if not transaction.resumed]
         resumed = [self._resume(one, deadline) for one in transactions if one.resumed]
         await concurrently([self._attempt(fresh, deadline), *resumed])
@@ -194,9 +212,11 @@ class TwoPhaseCommit:
             await self._prepare(transactions, deadline)
             by_home: dict[GroupId, list[Transaction]] = {}
             for transaction in transactions:
+                if transaction.request.unlocked and _is_unsettled(transaction):
+                    await self._validate(transaction, deadline)
                 if not transaction.open:
                     self._abort(transaction)
-                if transaction.open or _may_fail_otherwise(transaction):
+                if _is_unsettled(transaction):
                     by_home.setdefault(transaction.home, []).append(transaction)
             await concurrently([self._commit(*at_home, deadline) for at_home in by_home.items()])
 
@@ -212,6 +232,7 @@ class TwoPhaseCommit:
         if request.bundle:
             deadline = _part_way(deadline, BUNDLE_WAIT_FRACTION)
         groups = {group for transaction in transactions for group in transaction.remote}
+        groups.update(request.unlocked)  # the validation round needs their leaders too
         leaders = await find_leaders(self._router, groups, deadline)
         by_node: dict[NodeId, list[tuple[Transaction, PrepareItem]]] = {}
         for transaction in transactions:
@@ -241,8 +262,7 @@ class TwoPhaseCommit:
             else:
                 answers = await self._prepare_remotely(node, items, patience, deadline)
         except KotobaError as failure:
-            # There is no record yet, so even after an unknown outcome it is safe to abort and
-            # retry.
+            # There is no record yet, so it is safe to abort even after an unknown outcome.
             answers = [Prepared(0, NoLeader(failure.detail).fields())] * len(items)
         for (transaction, item), answer in zip(pairs, answers, strict=True):
             if answer.error is not None:
@@ -270,6 +290,28 @@ class TwoPhaseCommit:
             if applied is not None:
                 applied.cancel()
                 rpc.forget(notify)
+
+    async def _validate(self, transaction: Transaction, deadline: float) -> None:
+        """Fix the commit timestamp, and validate the unlocked reads up to it."""
+        request, priority = transaction.request, (transaction.begin, transaction.id)
+        assert request.predicates is not None
+        read_sets = [(group, request.predicates) for group in request.unlocked]
+        patience = within(LOCK_WAIT_S)
+        while True:
+            try:
+                commit = transaction.commit = self._clock.now()
+                await self._validation.validate(
+                    read_sets, deadline, commit=commit, priority=priority
+                )
+                return
+            except KotobaError as error:
+                if isinstance(error, NoLeader):
+                    for group in request.unlocked:
+                        self._router.forget(group)
+                if not (error.extra.get("may_wait") and left_ms(patience) > 1000 * REVALIDATE_S):
+                    transaction.fail(error)
+                    return
+            await asyncio.sleep(REVALIDATE_S)
 
     # 2. Commit.
 
@@ -333,16 +375,15 @@ class TwoPhaseCommit:
         own = self._evaluate_own(transaction, evaluation, now) if transaction.own.parts else None
         if not transaction.open:
             return
-        commit = transaction.commit = now
+        commit = transaction.commit = transaction.commit or now
         transaction.result = transaction.answer()
         draft.advance(now)
         if own is not None:
             draft.commit(own, commit)
         elif (prepared := evaluation.intent(transaction.id)) is not None:
-            draft.resolve_writes(prepared, commit)
-        if transaction.holding:
-            key = keys.record(transaction.home, transaction.id)
-            draft.put(key, encode_transaction(transaction.record()))
+            (draft.resolve_writes if prepared.detach else draft.resolve)(prepared, commit)
+        if (record := transaction.record()).participants:
+            draft.put(keys.record(transaction.home, transaction.id), encode_transaction(record))
         if request.dedupe:
             results = transaction.result.results
             entry = IdempotencyRecord(request.fingerprint, results, commit, answer=request.answer)
@@ -381,8 +422,7 @@ class TwoPhaseCommit:
                 transaction.error = error
         else:
             for transaction in transactions:
-                if transaction.holding:
-                    self._finish_later(transaction)
+                self._finish_later(transaction)
 
     def _abort(self, transaction: Transaction) -> None:
         """Discard the intents of a transaction that cannot commit. The sweep finds any that are
@@ -398,10 +438,11 @@ class TwoPhaseCommit:
     # 3. Finish.
 
     def _finish_later(self, transaction: Transaction) -> None:
-        committed = (transaction.home, transaction.id, transaction.record())
+        record = transaction.record()
+        committed = (transaction.home, transaction.id, record)
         if transaction.request.detach or transaction.request.segmented:
             transaction.finishing = self._resolver.finish_alone(committed)
-        else:
+        elif record.participants:
             self._resolver.finish_later(committed)
 
 
@@ -409,10 +450,11 @@ def _part_way(deadline: float, fraction: float) -> float:
     return within(fraction * left_ms(deadline) / 1000)
 
 
-def _may_fail_otherwise(transaction: Transaction) -> bool:
-    """Return True if the home must see a transaction that a participant has rejected.
+def _is_unsettled(transaction: Transaction) -> bool:
+    """Return True if the transaction is open, or a participant's rejection may not be the outcome.
 
-    It may reject an earlier operation or more edges of a bundle, or hold a stored response.
+    A stale read, an earlier operation's error and a stored response all take precedence, and the
+    home may reject more edges of a bundle.
     """
     return bool(transaction.refused) or not (
         transaction.again or isinstance(transaction.error, Outdated)

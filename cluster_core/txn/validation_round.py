@@ -238,7 +238,8 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
             _, evaluation = self._router.leading(group)
             if evaluation.mode.name != "open":
                 raise evaluation.mode.refusal()
-            validate_read_set(evaluation, read_set, self._limits)
+            if read_set.entries or evaluation.is_written_after(read_set.since):
+                validate_read_set(evaluation, read_set, self._limits, is_unlocked=True)
             if evaluation.is_writing and (intent := conflicting_writer(evaluation, read_set)):
                 raise Conflict(
                     "another transaction holds a conflicting lock; try again",

@@ -130,7 +130,7 @@ def read_portion(
     """
     changes: list[_Stored] = []
     for key, value in engine.scan(DATA, _behind(group, after), _behind(group, upto)):
-        timestamp = int.from_bytes(key[3:11], "big")
+        timestamp = keys.change_time(key)
         if len(changes) >= limit and timestamp != changes[-1][0]:
             return Portion(changes, changes[-1][0])
         if len(changes) >= limit + TIMESTAMP_CHANGES:

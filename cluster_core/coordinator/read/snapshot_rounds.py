@@ -29,15 +29,17 @@ a predecessor.
 2. *Any operation invoked after p sees everything up to T, and writes above T.* Every leader's clock
    is past T, and each of its read points covers its log as of its response
    (``Evaluation.read_floor``). That includes transactions: one that commits at or below T has all
-   its prepares and its commit record in those logs.
+   its intents in those logs, and its home has either one of them or the commit.
 
 Suppose that a cycle of dependency and real-time edges passes through this snapshot R. It leaves R
 for an operation above T. From an operation above T or invoked after p, a dependency edge leads to
 another such operation, since timestamps grow along dependencies. By 1 and 2, so does a real-time
 edge. The path therefore never returns to R. A snapshot above T needs no hold to return after p,
 because it raised every leader's clock after R did. Cycles without snapshots do not exist: a
-single-partition operation, or a transaction, which locks all that it reads, takes effect at one
-point in real time, when it commits.
+single-partition operation, or a transaction that locks all that it reads, takes effect at one
+point in real time, when it commits. One that leaves predicate reads unlocked takes effect when its
+validation round begins, which puts every later conflicting write above its timestamp
+(``txn/two_phase_commit.py``).
 
 **Who may use a round.** By 1, any reader that arrived before p, at any server. The runner knows
 that of the readers that it had heard of when it began, and of those that a confirmed leader

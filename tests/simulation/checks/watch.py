@@ -27,6 +27,7 @@ from tests.simulation.checks.invariants.log_matching import LogMatching
 from tests.simulation.checks.invariants.member_lists import MemberLists
 from tests.simulation.checks.invariants.no_lost_write import NoLostWrite
 from tests.simulation.checks.invariants.own_tables import OwnTables
+from tests.simulation.checks.invariants.read_set_stability import ReadSetStability
 from tests.simulation.checks.invariants.redundant_quarantine import watch_quarantines
 from tests.simulation.checks.invariants.remembered_requests import RememberedRequests
 from tests.simulation.checks.invariants.replica_equality import ReplicaEquality
@@ -66,6 +67,7 @@ class Watch:
         self.chain = ConfigurationChain()
         self.columns = ColumnCoherence(world)
         self.segments = SegmentAtomicity()
+        self.read_sets = ReadSetStability()
         self._logs: list[Invariant] = [
             LogMatching(),
             LeaderAppendOnly(),
@@ -76,6 +78,7 @@ class Watch:
             self.closed,
             self.chain,
             self.segments,
+            self.read_sets,
             VotersRemember(self.chain),
             MemberLists(),
             ClusterVersions(world),
@@ -154,6 +157,7 @@ class Watch:
     def at_rest(self, history: History) -> None:
         """Check the invariants that need quiescence: no faults, requests or lagging replicas."""
         replicas = self._views()
+        self.read_sets.at_rest(replicas)
         answers = [result for _, result in history.acknowledged]
         for invariant in (
             ReplicaEquality(),

@@ -141,8 +141,9 @@ def validates_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """Validation accepts a snapshot below the GC threshold."""
     require = read_validation.validate_read_set
 
-    def careless(view: Evaluation, given: ReadSet, limits: LimitConfig) -> None:
-        require(view, msgspec.structs.replace(given, since=max(given.since, view.horizon)), limits)
+    def careless(view: Evaluation, given: ReadSet, limits: LimitConfig, **how: bool) -> None:
+        given = msgspec.structs.replace(given, since=max(given.since, view.horizon))
+        require(view, given, limits, **how)
 
     for module in (participant, atomic):
         patch.setattr(module, "validate_read_set", careless)

@@ -196,13 +196,19 @@ def set_links(world: World, node: SimNode, *others: SimNode, cut: bool) -> None:
         change(other.address, node.address)
 
 
-def silence(world: World) -> set[GroupId]:
-    """Return a set. The Raft messages of any group added to it are dropped."""
+def silence(world: World, *, towards: SimNode | None = None) -> set[GroupId]:
+    """Return a set. The Raft messages of any group added to it are dropped, or only those that are
+    sent ``towards`` one server.
+    """
     silent: set[GroupId] = set()
+
+    def is_heard(peer: str, group: GroupId) -> bool:
+        return group not in silent or (towards is not None and peer != towards.name)
+
     for node in world.nodes:
         host: Any = node.cluster.node.host
         host._notices._send = lambda peer, messages, send=host._notices._send: send(
-            peer, [one for one in messages if one.group not in silent]
+            peer, [one for one in messages if is_heard(peer, one.group)]
         )
     return silent
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import wall_of
 from cluster_core.common.time_slice import in_slices
+from cluster_core.common.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.statements.activity.registry import Activity, Statement
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
@@ -48,6 +49,7 @@ from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.scatter_gather import CHUNK
+from cluster_core.txn.atomic import UNLOCKED_ATTEMPTS
 from cluster_core.txn.items import StoredResponse, TransactionItem
 from cluster_core.txn.segmentation import needs_segments, segmented
 
@@ -157,6 +159,8 @@ class RetryLoop:
         self._locks = WriteLocks(context, activity.number)
         self._pause_s = PAUSE_S
         self._conflict: Conflict | None = None
+        self._outdated = 0
+        """The number of commits that failed validation."""
         self._is_in_doubt = False
         """True if a commit under an Idempotency-Key got no response and may still take effect."""
 
@@ -280,6 +284,8 @@ class RetryLoop:
                 sent = replace(sent, read_set=read_tracker.read_set(since, changes))
             if sent.write_sets and (has_long_lists or needs_segments(sent, limits)):
                 sent = segmented(sent, limits)
+            elif self._outdated < UNLOCKED_ATTEMPTS and self.cluster_version() >= VALIDATION_ROUNDS:
+                sent = sent.with_unlocked_predicates()
             self.activity.begin_commit()
             try:
                 return await self._context.writes.statement(sent, self.deadline)
@@ -287,6 +293,7 @@ class RetryLoop:
                 self.activity.is_committing = self._is_in_doubt
                 raise
             except RequestError as error:
+                self._outdated += isinstance(error, Outdated)
                 self._is_in_doubt |= error.extra.pop("unsure", False)
                 self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw

@@ -44,7 +44,7 @@ PREDICATES_MAX: Final = 16
 PREDICATE_TERMS_MAX: Final = 3
 """Limit on the labels, and on the properties, of one predicate read."""
 PREDICATE_BYTES_MAX: Final = 16 << 10
-"""Limit on the ranges of one predicate read, which enters the log of every partition."""
+"""Limit on the ranges of one predicate read, which may enter the log of every partition."""
 
 _Shape = tuple[int, tuple[str, ...], tuple[str, ...]]
 """Kind, labels and property names. Predicate reads of the same shape are merged."""
