@@ -19,8 +19,8 @@ from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules.large_transactions import (
     SEGMENTED,
     commit_after_a_new_edge,
-    crash_at_each_step,
     finish_without_the_coordinator,
+    lose_a_segment,
     prepare_slowly,
 )
 
@@ -111,10 +111,7 @@ MUTANTS = [
     _seen_by(
         counts_unanswered_segments,
         "a commit needs every segment applied",
-        crash_at_each_step,
-        checker="column coherence",
-        first=6,
-        within=48,
+        lose_a_segment,
         quick=False,
     ),
     _seen_by(

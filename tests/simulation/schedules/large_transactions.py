@@ -20,6 +20,7 @@ __all__ = [
     "commit_after_a_new_edge",
     "crash_at_each_step",
     "finish_without_the_coordinator",
+    "lose_a_segment",
     "prepare_slowly",
     "retry_beyond_the_horizon",
 ]
@@ -111,6 +112,25 @@ async def crash_at_each_step(world: World, stride: int = 8) -> None:
             break
     await at_rest(world, watch, History())
     assert sum(map(bool, watch.segments.outcomes.values())) > done > 1
+
+
+async def lose_a_segment(world: World) -> None:
+    """A participant's entry with a write set is lost, and the coordinator does not learn that."""
+    watch = await _start(world)
+    segmented: Any = world.nodes[1].cluster.node.executor._transactions._segmented
+    prepare = segmented._prepare_here
+
+    async def lose_once(item: Any, deadline: float) -> None:
+        if type(item.parts[0]).__name__ == "WriteSet":
+            del segmented._prepare_here
+            raise OutcomeUnknown("not decided in time")
+        await prepare(item, deadline)
+
+    segmented._prepare_here = lose_once
+    await _cypher(world.nodes[0], _RENEW)
+    assert "_prepare_here" not in vars(segmented), "no segment was lost"
+    assert await _rounds(world.nodes[0]) == 1
+    await at_rest(world, watch, History())
 
 
 async def _renew_slowly(world: World, delay_s: float) -> asyncio.Future[Any]:
