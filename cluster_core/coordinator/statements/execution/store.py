@@ -87,6 +87,11 @@ PATIENCE_S_MIN: Final = 0.05
 advance has run this long. On a busy server that is normal, and the store would be no faster. An
 advance that takes longer is probably held up by an intent that the store may not need.
 """
+PATIENCE_SNAPSHOTS: Final = 3
+PATIENCE_S_MAX: Final = 2.0
+"""Overload and slow links delay an advance, but a join in the store far more. They show in the time
+that the snapshot took, so an advance may take this many times as long, up to a limit.
+"""
 
 
 class SnapshotStore:
@@ -181,8 +186,11 @@ class SnapshotStore:
 
     async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
         reader, cache = self.snapshot_reader, self._context.columns
+        loop = asyncio.get_running_loop()
+        began = loop.time()
         point = await reader.point()
-        least_s = PATIENCE_S_MIN - cache.advancing_s
+        slow_s = min(PATIENCE_SNAPSHOTS * (loop.time() - began), PATIENCE_S_MAX)
+        least_s = max(PATIENCE_S_MIN, slow_s) - cache.advancing_s
         patience_s = min(max(cost * COST_S, least_s), left_ms(reader.deadline) / 2_000)
         if (generation := await cache.at(point, patience_s)) is None:
             return None
