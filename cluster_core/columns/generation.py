@@ -157,10 +157,15 @@ class Generation:
 
     # Derived structures.
 
-    def has_derived(self, key: Hashable) -> bool:
-        return key in self._derived
+    def built(self, index: WantedIndex) -> Sized | None:
+        """Return a value index if it is built, and otherwise count a miss."""
+        if (key := (index.labels, index.key)) not in self._derived:
+            self._count_index_miss(index)
+            return None
+        self._derived.move_to_end(key)
+        return self._derived[key]
 
-    def count_index_miss(self, index: WantedIndex) -> None:
+    def _count_index_miss(self, index: WantedIndex) -> None:
         """Count a lookup that lacked a value index, and request the index if that happens often.
 
         It is requested once, so an index that does not fit the budget is not built repeatedly.

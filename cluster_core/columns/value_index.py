@@ -53,6 +53,20 @@ class ValueIndex:
         self.end = end
         """The rows below this one are indexed."""
 
+    def last_row(self, value: object) -> int:
+        """Return the last row that is listed under the key of a number or a string, or 0."""
+        for part in (self.tail, self.base):
+            key: float
+            if type(value) is str:
+                (keys, rows), key = part.strings, self.column.codes.get(value, -1)
+            elif type(value) is int or type(value) is float:
+                (keys, rows), key = part.numbers, float(value)
+            else:
+                break
+            if (end := keys.searchsorted(key, "right")) and keys[end - 1] == key:
+                return int(rows[end - 1])
+        return 0
+
     @property
     def size_bytes(self) -> int:
         return self.base.size_bytes + self.tail.size_bytes

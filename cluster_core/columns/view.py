@@ -226,9 +226,7 @@ class GraphView:
 
     def probe_index(self, labels: tuple[str, ...], name: str) -> bool:
         """Return True if a value index is built, and otherwise count a miss."""
-        if not (is_built := self.generation.has_derived((labels, name))):
-            self.generation.count_index_miss(WantedIndex(labels, name, self._names))
-        return is_built
+        return self.generation.built(WantedIndex(labels, name, self._names)) is not None
 
     async def index(self, labels: tuple[str, ...], name: str) -> ValueIndex:
         """Return an index of the vertices with ``labels`` by a property, building it if needed."""

@@ -20,9 +20,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import aclosing, closing, suppress
-from itertools import compress
+from itertools import chain, compress
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -78,6 +79,7 @@ _KEY: Final = np.dtype(
 )
 """A versioned ENTITY key. An id is unique only together with its group."""
 _CHANGES_PER_TURN: Final = 200
+_KEPT_SINCE: Final = attrgetter("horizon", "mode.begins")
 
 
 class _Overflow(Exception):
@@ -168,10 +170,31 @@ class ColumnCache:
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
         self.trim()
-        is_idle = self._deriving is None or self._deriving.done()
-        if generation is not None and generation.wanted and is_idle:
-            self._deriving = spawn(self._derive_wanted(generation), name="column cache warm-up")
+        if generation is not None and generation.wanted:
+            self._start_deriving(generation)
         return generation
+
+    def peek(self, point: ReadPoint) -> Generation | None:
+        """Return the generation as it is. It serves ``point`` only where :meth:`is_complete`."""
+        current = None if point.skip_intents else self._valid()
+        if current is None or not self._has_history(current.generation, point):
+            return None
+        if current.generation.wanted:
+            self._start_deriving(current.generation)
+        return current.generation
+
+    def is_complete(self, partition: Partition, point: ReadPoint) -> bool:
+        """Apply rule 1 to one partition, in the turn of a :meth:`peek` that has succeeded."""
+        assert self._current is not None
+        generation, cursor, _ = self._current
+        if point.timestamp <= generation.watermark:
+            return True
+        index = point.applied.get(partition)
+        return index is not None and index <= cursor.states[partition].quiet_index
+
+    def _start_deriving(self, generation: Generation) -> None:
+        if self._deriving is None or self._deriving.done():
+            self._deriving = spawn(self._derive_wanted(generation), name="column cache warm-up")
 
     def gather(
         self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
@@ -266,7 +289,8 @@ class ColumnCache:
         """A read below the GC threshold is left to the store, which refuses it."""
         if point.timestamp == generation.watermark > generation.floor:
             return True
-        kept_since = (replica.kept_since for replica in self._host.replicas.values())
+        replicas = self._host.replicas.values()  # ``kept_since`` would take a call for each
+        kept_since: Iterable[Timestamp] = chain.from_iterable(map(_KEPT_SINCE, replicas))
         return point.timestamp >= max(generation.floor, *kept_since, 0)
 
     def _replace(self, current: _Current | None) -> None:

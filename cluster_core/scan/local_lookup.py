@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.common.ports import DATA
-from cluster_core.common.types import Digest, EntityId, group_of, partitions_of
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import Digest, EntityId, GroupId, group_of, partitions_of
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.graph.indexes.definitions import IndexState, decode_definition
 from cluster_core.graph.indexes.unique import DROPPED, index_of, lock_of
@@ -32,7 +32,7 @@ from cluster_core.scan.tasks import (
 from cluster_core.storage import keys
 from cluster_core.storage.mvcc import versions
 
-__all__ = ["history", "load", "locate", "owners"]
+__all__ = ["history", "is_dropped", "load", "locate", "owners"]
 
 _BURST: Final = 64
 """Lookups between checks of the time slice."""
@@ -123,13 +123,18 @@ async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
         await work.spend(len(found))
     # A state only moves forward, so an index that is still maintained now was so all along.
     for group, index in dict.fromkeys(zip(groups, map(index_of, task.keys), strict=True)):
-        stored = work.engine.get(DATA, keys.index_definition(group, index))
-        if stored is not None and decode_definition(stored).state >= IndexState.DROPPING:
+        if is_dropped(work.engine, group, index):
             raise Unavailable(DROPPED)
     if task.with_records and len(task.keys) <= _BURST:
         result.records += _read_owners(list(filter(None, result.digests)), work)
     result.scanned = work.scanned
     return result
+
+
+def is_dropped(engine: Engine, group: GroupId, index: int) -> bool:
+    """Return True if a partition has stopped serving lookups by a unique index."""
+    stored = engine.get(DATA, keys.index_definition(group, index))
+    return stored is not None and decode_definition(stored).state >= IndexState.DROPPING
 
 
 def _read_owners(found: list[Digest], work: TaskContext) -> list[Stored]:

@@ -186,6 +186,10 @@ class Reads:
         """A read point for the latest local state, which ignores intents."""
         return ReadPoint(self._clock.latest, skip_intents=True)
 
+    @property
+    def has_every_partition(self) -> bool:
+        return len(self._router.host.replicas) > self.partition_count  # with the meta group
+
     def has_home_of(self, digest: Digest) -> bool:
         """True if this server has a replica of the partition of ``digest``."""
         return group_of(partition_of(digest, self.partition_count)) in self._router.host.replicas

@@ -13,6 +13,7 @@ from cluster_core.columns.table import Table
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState, VersionSource
+from cluster_core.coordinator.statements.reads import cached_owners
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Break, Mutant, Whole
 from tests.simulation.runs import Plan
@@ -194,6 +195,21 @@ def caches_no_deleted_edges(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Generation, "change_edge", lambda self, it: it.is_deletion or change(self, it))
 
 
+def looks_up_in_stale_partitions(patch: pytest.MonkeyPatch) -> None:
+    """The cache serves a key's owner although its partition has unread changes."""
+    patch.setattr(ColumnCache, "is_complete", lambda *_: True)
+
+
+def trusts_the_value_index(patch: pytest.MonkeyPatch) -> None:
+    """A vertex that once had a key counts as its owner."""
+    patch.setattr(cached_owners, "unique_key", _nothing)
+
+
+def looks_up_by_dropped_constraints(patch: pytest.MonkeyPatch) -> None:
+    """The cache serves a key's owner without asking a partition whether keys are still unique."""
+    patch.setattr(cached_owners, "is_dropped", lambda *_: False)
+
+
 def _seen_by(
     broken: Break, rule: str, schedule: schedules.Schedule, nodes: int = 3, **fields: Any
 ) -> Mutant:
@@ -293,6 +309,24 @@ MUTANTS = [
         logs_no_searches,
         "the read set of a cached read has its scans",
         schedules.write_after_a_cached_read,
+    ),
+    _seen_by(
+        looks_up_in_stale_partitions,
+        "the cache serves a key's owner only from a partition that is complete",
+        schedules.look_up_a_changed_owner,
+        nodes=5,
+    ),
+    _seen_by(
+        trusts_the_value_index,
+        "a cached owner has its key in the snapshot",
+        schedules.look_up_a_former_owner,
+        nodes=5,
+    ),
+    _seen_by(
+        looks_up_by_dropped_constraints,
+        "the cache serves a key's owner only while the constraint is enforced",
+        schedules.look_up_by_a_dropped_constraint,
+        nodes=5,
     ),
     Mutant(
         broken=caches_no_deleted_edges,

@@ -6,17 +6,20 @@ A read counts only if the cache has served it. :func:`play_cached` runs a schedu
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final
 
 import pytest
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.columns.generation import INDEX_MISSES
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest, GroupId, Timestamp
-from cluster_core.errors import Conflict
+from cluster_core.coordinator.statements.execution import store
+from cluster_core.errors import Conflict, Unavailable
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import (
     CreateEdge,
@@ -28,6 +31,7 @@ from cluster_core.graph.requests.operations import (
     UpdateNode,
 )
 from cluster_core.jobs.standby.partitions import StandbyPartitions
+from cluster_core.scan.scatter_gather import ScatterGather
 from cluster_core.txn.detach import EdgeDeletion
 from tests.held import hold_back
 from tests.simulation.harness.eager_cache import eager_cache
@@ -366,6 +370,71 @@ async def _require_conflict(node: SimNode, reading: str, operation: Operation) -
     except Conflict:
         return
     raise AssertionError(f"committed after a write unseen: {reading}")
+
+
+# Lookups by unique key, on a server that lacks some partitions.
+
+
+async def _look_up(node: SimNode, key: int) -> list[Any]:
+    """Read by key with the plan for the store."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(store, "CACHED_COST_MIN", math.inf)
+        return await stored_or_cached(node, f"MATCH (u:User {{key: {key}}}) RETURN u.n")
+
+
+async def _change(node: SimNode, statement: str) -> None:
+    await node.ask(lambda cluster: cluster.execute_cypher(statement))
+    await asyncio.sleep(_HELD_S)
+
+
+async def _keyed(world: World) -> SimNode:
+    """Create users with the keys 0 to 7. Return a server that finds them without a read task."""
+    await settle(world)
+    node = next(it for it in world.nodes if len(it.cluster.node.host.replicas) in (2, 3, 4))
+    await _change(node, "CREATE CONSTRAINT keyed FOR (u:User) REQUIRE u.key IS UNIQUE")
+    await _change(node, "UNWIND range(0, 7) AS key CREATE (:User {key: key, n: 0})")
+    await asyncio.sleep(CLOSED_S)
+    await cached(node)
+    for key in range(INDEX_MISSES + 1):
+        await _look_up(node, key)
+    await cached(node)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delattr(ScatterGather, "ask")
+        assert [await _look_up(node, key) for key in range(8)] == [[0]] * 8
+    return node
+
+
+async def look_up_a_changed_owner(world: World) -> None:
+    """The owner has changed since the cache read its partition."""
+    node = await _keyed(world)
+    await _change(node, "MATCH (u:User {key: 0}) SET u.n = 1")
+    assert await _look_up(node, 0) == [1], "an acknowledged write is not seen"
+
+
+async def look_up_a_former_owner(world: World) -> None:
+    """The value index lists vertices that have lost their keys, and not yet the new owners."""
+    node = await _keyed(world)
+    await _change(node, "MATCH (u:User {key: 0}) SET u.key = 8")
+    await _change(node, "MATCH (u:User {key: 1}) REMOVE u:User")
+    await _change(node, "MATCH (u:User {key: 2}) DELETE u")
+    await _change(node, "UNWIND [0, 1] AS key CREATE (:User {key: key, n: 1})")
+    await cached(node)
+    found = [await _look_up(node, key) for key in (0, 1, 2, 8)]
+    assert found == [[1], [1], [], [0]], "a vertex is found by a key that it has lost"
+
+
+async def look_up_by_a_dropped_constraint(world: World) -> None:
+    """A key has two owners, and the reader's catalog still has the constraint."""
+    node = await _keyed(world)
+    catalog = node.cluster.node.indexes
+    stale = catalog.ready_on(["User"])
+    await _change(node, "DROP CONSTRAINT keyed")
+    await asyncio.sleep(1)
+    await _change(node, "CREATE (:User {key: 0, n: 1})")
+    await cached(node)
+    with pytest.MonkeyPatch.context() as patch, suppress(Unavailable):
+        patch.setattr(catalog, "ready_on", lambda _: stale)
+        assert await _look_up(node, 0) == [0, 1], "a second owner is overlooked"
 
 
 SCHEDULES: Final[dict[Schedule, ClusterConfig]] = {

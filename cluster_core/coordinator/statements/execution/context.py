@@ -72,7 +72,13 @@ class StatementContext:
             return await self.queries.lasting(freshness, as_of, soon)
 
         return SnapshotReader(
-            self.reads, self.indexes, self.limits, take, track_reads=track_reads, lasting=lasting
+            self.reads,
+            self.indexes,
+            self.columns,
+            self.limits,
+            take,
+            track_reads=track_reads,
+            lasting=lasting,
         )
 
     def speculate(self, reader: SnapshotReader) -> bool:

@@ -18,8 +18,10 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
 from cluster_core.common.versions import OWNER_RECORDS, PAIR_LOOKUPS
+from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.statements.reads.cached_owners import cached_owners
 from cluster_core.coordinator.statements.reads.cached_reads import track_log
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
@@ -134,6 +136,7 @@ class SnapshotReader:
         self,
         reads: Reads,
         indexes: IndexTable,
+        columns: ColumnCache,
         limits: LimitConfig,
         take: Take,
         *,
@@ -149,6 +152,7 @@ class SnapshotReader:
         """The total size of the records that were loaded by id."""
         self._reads = reads
         self._indexes = indexes
+        self._columns = columns
         self._limits = limits
         self._take = take
         self._has_asked = False
@@ -336,8 +340,16 @@ class SnapshotReader:
         gather = await self._reading()
         sought = list(dict.fromkeys(filter(None, map(partial(unique_key, index.id), wanted))))
         known: dict[EntityId, Stored] = {}
-        with_records = self._reads.cluster_version() >= OWNER_RECORDS
-        found = await gather.owners(sought, known if with_records else None)
+        found: Sequence[Digest | None]
+        if not self._reads.has_every_partition and (
+            cached := cached_owners(self._columns, self._reads, gather.point, index, wanted)
+        ):
+            known = {it.id: it for it in cached}
+            found = [record_entity(it.id, it.record) for it in known.values()]
+            gather.scanned += 2 * len(found)  # a key and a record, as in the store
+        else:
+            with_records = self._reads.cluster_version() >= OWNER_RECORDS
+            found = await gather.owners(sought, known if with_records else None)
         owners = list(filter(None, found))
         if (tracker := self.read_tracker) is not None:
             if len(owners) < len(found):
