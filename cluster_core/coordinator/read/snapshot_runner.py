@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cluster_core.common.deadlines import within
-from cluster_core.common.hlc import COUNTER_BITS, HybridClock
+from cluster_core.common.hlc import COUNTER_BITS, HybridClock, first_of_ms
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.coordinator.read.snapshot_responder import (
     YES,
@@ -54,7 +54,12 @@ reads do not push the cluster's clock away from wall time. Each refusal doubles 
 ``LEAD_MAX`` ahead of wall time, since every request raises the clocks that the next must pass.
 """
 
-LEAD_STEP: Final = 1 << COUNTER_BITS - 2
+LEAD_STEP: Final = 1 << COUNTER_BITS - 1
+"""Doubled by each refusal. The first adds a millisecond, the resolution of wall time."""
+
+LEAD_DECAY_BITS: Final = 4
+"""Each successful round takes a sixteenth off the lead, until one is refused again."""
+
 LEAD_MAX: Final = 500 << COUNTER_BITS
 """The most that T may lead the local wall time in order to pass a fast peer's clock."""
 
@@ -152,10 +157,9 @@ class SnapshotRunner:
             outcome = await self._without_holds() if self._quiet >= QUIET_ROUNDS else None
             outcome = outcome or await self._with_holds()
         except _Refused as refused:
-            self._take_higher(refused.clock)
-            self._cover_delay(loop.time() - began)
+            self._take_higher(refused.clock, loop.time() - began)
             return None
-        self._lead -= self._lead >> 3
+        self._lead -= self._lead >> LEAD_DECAY_BITS
         return outcome
 
     async def at(self, timestamp: Timestamp) -> ReadPoint:
@@ -218,20 +222,13 @@ class SnapshotRunner:
         room = LEAD_MAX - self._clock.ahead(self._clock.latest)
         return max(MARGIN, min(MARGIN << min(self._refusals, COUNTER_BITS), room))
 
-    def _take_higher(self, clock: Timestamp) -> None:
+    def _take_higher(self, clock: Timestamp, round_s: float) -> None:
+        """Lead wall time by enough to pass a peer's ``clock``, which runs on during a round."""
         self._refusals += 1
-        ahead = self._clock.ahead(clock)
-        self._lead = min(ahead + (LEAD_STEP << min(self._refusals, 10)), LEAD_MAX)
+        needed = max(self._clock.ahead(clock), int(round_s * first_of_ms(1000)))
+        self._lead = min(needed + (LEAD_STEP << min(self._refusals, 10)), LEAD_MAX)
         with suppress(Refused):  # the round is then repeated without this clock
             self._clock.merge(clock)
-
-    def _cover_delay(self, round_s: float) -> None:
-        """Lead by the duration of a slow refused round, in which a busy peer's clock passed T.
-
-        Doubling alone would need ten such rounds.
-        """
-        if round_s > HOLD_S / 2:
-            self._lead = min(max(self._lead, int(1000 * round_s) << COUNTER_BITS), LEAD_MAX)
 
     # Round 1.
 
