@@ -31,7 +31,7 @@ from cluster_core.scan.host import ReadPoint
 
 __all__ = ["Delegator", "RemoteReaders"]
 
-CONTENDED_S: Final = 0.05
+CONTENDED_S: Final = 0.1
 """The time for which a server delegates after it last saw concurrent readers on another."""
 
 NEAR_S: Final = 0.01
@@ -91,7 +91,7 @@ class Delegator:
     def on_response(self, peer: NodeId, seconds: float) -> None:
         """Track the round trip time. It rises slowly, since load delays many single responses."""
         known = self._round_trips.get(peer, seconds)
-        self._round_trips[peer] = min(seconds, known + (seconds - known) / 16)
+        self._round_trips[peer] = min(seconds, known + (seconds - known) / 64)
 
     def on_refused(self, round_s: float) -> None:
         self._reach_s = max(NEAR_S, 1.5 * round_s)

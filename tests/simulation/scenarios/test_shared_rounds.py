@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.common.types import NodeId
 from cluster_core.common.versions import DELEGATED_SNAPSHOTS
-from cluster_core.coordinator.read.snapshot_delegation import GRANT_TIMEOUT_S
+from cluster_core.coordinator.read.snapshot_delegation import CONTENDED_S, GRANT_TIMEOUT_S
 from cluster_core.replication.rpc import PeerRpc
 from tests.simulation.harness.network import NetworkFaults
 from tests.simulation.harness.world import SimNode, World, play
@@ -107,7 +107,7 @@ def test_a_lone_reader_of_a_quiet_cluster_takes_one_round_trip_at_any_server() -
     async def scenario(world: World) -> None:
         vertices = (await at_home(world)).values()
         await read_everywhere(world, reads=5)
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(2 * CONTENDED_S)
         for node in world.nodes:
             await until_quiet(node, *vertices)
         leaders = [node for node in world.nodes if set(led_by(node)) - {0}]
