@@ -36,7 +36,7 @@ from cluster_core.replication.segments import SegmentIndex, is_segment
 from cluster_core.replication.writer_queue import WriterQueue
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["HISTORY", "Draft", "Evaluation", "timed_since"]
+__all__ = ["Draft", "Evaluation", "read_horizon", "timed_since"]
 
 HISTORY: Final = b"history"
 """The name of the state key that holds a partition's GC threshold (``mvcc_gc.py``)."""
@@ -73,6 +73,8 @@ class Evaluation:
         """Index definitions by id, including those in flight."""
         self.mode: Mode = read_mode(engine, group)
         """The group's mode, applied or in flight."""
+        self.horizon = read_horizon(engine, group)
+        """The GC threshold, applied or in flight."""
         self.is_timed = timed_since(engine, group) is not None
         """True if idempotency records are also indexed by time."""
         self.locks = LockTable()
@@ -273,12 +275,6 @@ class Evaluation:
             intent.detach and any(held == name for held, _ in intent.locks)
             for intent in self._intents.values()
         )
-
-    @property
-    def horizon(self) -> Timestamp:
-        """The GC threshold as it will be once all in-flight entries are applied."""
-        value = self.plain(keys.state(self.group, HISTORY))
-        return 0 if value is None else int.from_bytes(value, "big")
 
     def begin(self, index: int) -> Draft:
         """Start the draft of the entry at ``index``, to be proposed in this event-loop turn.
@@ -587,7 +583,7 @@ class Draft:
         """Raise the GC threshold. Versions visible only below ``horizon`` may then be collected."""
         assert self._evaluation.horizon < horizon < self.timestamp
         self.put(keys.state(self._evaluation.group, HISTORY), horizon.to_bytes(8, "big"))
-        self._horizon = horizon
+        self._horizon = self._evaluation.horizon = horizon
 
     def encode(self) -> bytes:
         """Complete the command, which must then be proposed."""
@@ -613,6 +609,11 @@ def _index_edges(adjacent: dict[bytes, dict[bytes, None]], user_keys: Iterable[b
     for user_key in user_keys:
         if user_key[2] in _ADJACENCY:
             adjacent.setdefault(user_key[: keys.ADJACENCY_PREFIX], {})[user_key] = None
+
+
+def read_horizon(engine: Engine, group: GroupId) -> Timestamp:
+    """The applied GC threshold of ``group``."""
+    return int.from_bytes(engine.get(DATA, keys.state(group, HISTORY)) or b"", "big")
 
 
 def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:

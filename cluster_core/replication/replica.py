@@ -30,7 +30,7 @@ from cluster_core.raft import (
 from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
 from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.command import Command, decode_command
-from cluster_core.replication.evaluation import HISTORY, Draft, Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation, read_horizon
 from cluster_core.replication.intents import IntentIndex, decode_stored_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
@@ -186,8 +186,7 @@ class Replica:
         self.changed_indexes = set()
         self._mode_key = mode_key(self.group)
         self.mode = read_mode(self._engine, self.group)
-        value = self._engine.get(DATA, keys.state(self.group, HISTORY))
-        self.horizon = 0 if value is None else int.from_bytes(value, "big")
+        self.horizon = read_horizon(self._engine, self.group)
         value = self._engine.get(DATA, self._highest_key)
         initial_cluster = max(self.initial_cluster.members, default=0)
         self.highest_id = initial_cluster if value is None else int.from_bytes(value, "big")
