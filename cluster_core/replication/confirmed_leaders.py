@@ -83,6 +83,7 @@ class ConfirmedLeaders:
         """The latest version and table of each server."""
         self._at: dict[NodeId, dict[GroupId, Here]] = {}
         """The peers' tables, indexed by group."""
+        self._led_at: dict[NodeId, list[Here]] = {}
         self._verdicts: dict[tuple[tuple[NodeId, int], ...], Mapping[GroupId, Leader]] = {}
 
     def look(self) -> int:
@@ -130,12 +131,13 @@ class ConfirmedLeaders:
         if table is not None:
             self._known[node] = (version, table)
             self._at[node] = {here.group: here for here in table}
-            self._on_table(node, [here.group for here in table if self._is_newest(here)])
+            led = self._led_at[node] = [here for here in table if here.leads is not None]
+            self._on_table(node, [here.group for here in led if self._is_newest(here)])
 
     def _is_newest(self, here: Here) -> bool:
-        """True if the replica leads, and no leader of a later term is known for its group."""
+        """True if no leader of a later term than ``here`` is known for its group."""
         others = (table.get(here.group) for table in self._at.values())
-        return here.leads is not None and all(
+        return all(
             other is None or other.leads is None or other.term <= here.term for other in others
         )
 
@@ -148,10 +150,15 @@ class ConfirmedLeaders:
         """All replicas on a peer, as last reported."""
         return self._at.get(node, {}).values()
 
+    def leaders_at(self, node: NodeId) -> Iterable[Here]:
+        """The replicas on a peer that lead, as last reported."""
+        return self._led_at.get(node, ())
+
     def forget(self, node: NodeId) -> None:
         """Drop the table of a disconnected peer, which may restart before its next message."""
         self._known.pop(node, None)
         self._at.pop(node, None)
+        self._led_at.pop(node, None)
         self._verdicts.clear()
 
     def confirmed(self, versions: Mapping[NodeId, int]) -> Mapping[GroupId, Leader]:

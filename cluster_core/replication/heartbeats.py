@@ -268,12 +268,11 @@ class CoalescedHeartbeats:
 
     def _hear_leaders(self, peer: NodeId, levels: dict[GroupId, int]) -> None:
         is_steady = self._steady.get(peer) == self._leaders.known_version(peer)
-        for here in self._leaders.replicas_at(peer):
-            replica = self._host.find(here.group) if here.leads is not None else None
-            if replica is None or replica.members.get(here.replica) != peer:
+        for here in self._leaders.leaders_at(peer):
+            replica, level = self._host.find(here.group), levels.get(here.group, 0)
+            if replica is None or (replica.sleeps and level in (0, replica.raft.level)):
                 continue
-            level = levels.get(here.group, 0)
-            if replica.sleeps and level in (0, replica.raft.level):
+            if replica.members.get(here.replica) != peer:
                 continue
             if replica.raft.hear_leader(here.replica, here.term, level):
                 self._host.mark(replica)

@@ -150,7 +150,8 @@ class PeerRpc:
         self._pending: dict[int, tuple[NodeId, asyncio.Future[bytes], float]] = {}
         self._alarm = Alarm(self._expire)
         self._tasks: set[asyncio.Task[None]] = set()
-        self._up: set[NodeId] = set()
+        self.peers: frozenset[NodeId] = frozenset()
+        """The connected servers."""
         self._is_traced: Final = is_traced()
 
     def serve(
@@ -247,7 +248,7 @@ class PeerRpc:
         Raises the peer's error, NoLeader if there is no connection (nothing was sent), or
         OutcomeUnknown.
         """
-        if peer not in self._up:
+        if peer not in self.peers:
             raise NoLeader(f"there is no connection to {peer}")
         request_id, answer = self.expect(peer, deadline=deadline)
         origin = origin_of_work(traced=self._is_traced)
@@ -255,7 +256,7 @@ class PeerRpc:
         try:
             return await answer
         except asyncio.CancelledError:
-            if method in self._cancellable and peer in self._up:
+            if method in self._cancellable and peer in self.peers:
                 self._send(peer, CANCEL, request_id, None)
             raise
         finally:
@@ -266,7 +267,7 @@ class PeerRpc:
     ) -> asyncio.Future[bytes]:
         """Like :meth:`request`, but returns a future instead of a coroutine."""
         request_id, answer = self.expect(peer, deadline=deadline)
-        if peer in self._up:
+        if peer in self.peers:
             self._send_request(peer, request_id, method, body)
         else:
             self.forget(request_id)
@@ -275,7 +276,7 @@ class PeerRpc:
 
     def tell(self, peer: NodeId, method: str, body: bytes) -> None:
         """Send a one-way request, which may be lost."""
-        if peer in self._up:
+        if peer in self.peers:
             self._send_request(peer, NO_ANSWER, method, body)
 
     def expect(self, peer: NodeId, *, deadline: float) -> tuple[int, asyncio.Future[bytes]]:
@@ -332,7 +333,7 @@ class PeerRpc:
         except Refused:
             return
         if frame.kind == RAFT:
-            if peer in self._up:
+            if peer in self.peers:
                 self._on_messages(peer, _decode_messages(frame.body))
         elif frame.kind == REQUEST:
             self._start(peer, frame.id, _decode_request(frame.body))
@@ -341,17 +342,12 @@ class PeerRpc:
         else:
             self._settle(peer, frame)
 
-    @property
-    def peers(self) -> frozenset[NodeId]:
-        """The connected servers."""
-        return frozenset(self._up)
-
     def on_peer_up(self, peer: NodeId) -> None:
-        self._up.add(peer)
+        self.peers |= {peer}
 
     def on_peer_down(self, peer: NodeId) -> None:
         """Fail the pending requests to ``peer``, and cancel the cancellable ones from it."""
-        self._up.discard(peer)
+        self.peers -= {peer}
         for node, request_id in sorted(self._serving):
             if node == peer:
                 self._cancel(node, request_id)
@@ -371,7 +367,7 @@ class PeerRpc:
             if not future.done():
                 future.set_exception(OutcomeUnknown("this server is stopping"))
         self._pending.clear()
-        self._up.clear()  # later requests fail with NoLeader
+        self.peers = frozenset()  # later requests fail with NoLeader
 
     def _send_request(
         self,
