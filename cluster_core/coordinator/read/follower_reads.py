@@ -9,7 +9,9 @@ the leaders.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from math import inf
+from typing import Final
 
 import msgspec
 
@@ -22,6 +24,10 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.scan.host import ReadPoint
 
 __all__ = ["FollowerReads", "Freshness"]
+
+REUSE_S: Final = 0.05
+"""The longest time for which a closed read point is reused, if no newer one appears. Until then
+the GC threshold may pass it, or a replica be replaced, both of which a read notices."""
 
 
 class Freshness(msgspec.Struct, frozen=True):
@@ -65,37 +71,46 @@ class FollowerReads:
         self._host = host
         self._closed = closed
         self._partition_count = partition_count
+        self._groups = [group_of(partition) for partition in range(partition_count)]
+        self._point = ReadPoint(0)
+        self._laggard = self._groups[0]
+        """A group whose closed timestamp was that of ``_point``, the lowest."""
+        self._kept_since: Timestamp = 0
+        """The oldest timestamp that all local replicas can read."""
+        self._reused_until = -inf
 
-    def at(self, timestamp: Timestamp, partitions: Sequence[int]) -> ReadPoint | None:
-        """The read point at ``timestamp``, if that is closed in all ``partitions``."""
-        return self._point(timestamp, partitions) if timestamp <= self._among(partitions) else None
+    def at(self, timestamp: Timestamp) -> ReadPoint | None:
+        """The read point at ``timestamp``, if that is closed in all partitions."""
+        point = self._closed_point()
+        return ReadPoint(timestamp, point.applied) if timestamp <= point.timestamp else None
 
-    def newest(self, oldest: Timestamp, partitions: Sequence[int]) -> ReadPoint | None:
-        """The newest read point that is closed in all ``partitions``, unless it is too old.
+    def newest(self, oldest: Timestamp) -> ReadPoint | None:
+        """The newest read point that is closed in all partitions, unless it is too old.
 
         It must not precede ``oldest`` or the GC threshold, which it can if a partition has long
         been without a leader.
         """
-        timestamp = self._among(partitions)
-        oldest = max(oldest, 1, self._kept_since())
-        return self._point(timestamp, partitions) if timestamp >= oldest else None
+        point = self._closed_point()
+        return point if point.timestamp >= max(oldest, 1, self._kept_since) else None
 
-    def _among(self, partitions: Sequence[int]) -> Timestamp:
-        return self._closed.among([group_of(partition) for partition in partitions])
+    def _closed_point(self) -> ReadPoint:
+        """The lowest closed timestamp of all partitions. It advances only with the laggard's.
 
-    def _kept_since(self) -> Timestamp:
-        """The oldest timestamp that all local replicas can read."""
-        return max((replica.kept_since for replica in self._host.replicas.values()), default=0)
-
-    def _point(self, timestamp: Timestamp, partitions: Sequence[int]) -> ReadPoint:
-        """Build a read point with the index of every partition, as for a strong read.
-
-        A replica that covers it now may be replaced by a lagging one before the query reaches it.
+        It has the index of every partition, as for a strong read: a replica that covers it now may
+        be replaced by a lagging one before the query reaches it.
         """
-        applied = {
-            partition: self._closed.of(group_of(partition)).last_index for partition in partitions
-        }
-        return ReadPoint(timestamp, applied)
+        now = asyncio.get_running_loop().time()
+        has_advanced = self._closed.of(self._laggard).timestamp != self._point.timestamp
+        if has_advanced or now >= self._reused_until:
+            points = list(map(self._closed.of, self._groups))
+            lowest = min(points)
+            applied = {partition: point.last_index for partition, point in enumerate(points)}
+            self._point = ReadPoint(lowest.timestamp, applied)
+            self._laggard = self._groups[points.index(lowest)]
+            replicas = self._host.replicas.values()
+            self._kept_since = max([replica.kept_since for replica in replicas], default=0)
+            self._reused_until = now + REUSE_S
+        return self._point
 
     def time_for(self, digest: Digest, oldest: Timestamp) -> Timestamp | None:
         """The newest locally readable timestamp in the partition of ``digest``, from ``oldest`` on.
@@ -123,4 +138,4 @@ class FollowerReads:
 
     def complete_here(self) -> Timestamp:
         """The timestamp up to which the local state is complete; 0 if unknown."""
-        return self._among(range(self._partition_count))
+        return self._closed.among(self._groups)

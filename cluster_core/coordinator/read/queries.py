@@ -45,8 +45,6 @@ from cluster_core.scan.results import QueryResult, ServedConsistency, Statistics
 __all__ = ["Queries"]
 
 SPECULATIVE_AGE_MS_MAX: Final = 1_000
-SPECULATIVE_REUSE_S: Final = 0.05
-"""Finding the newest closed timestamp visits every partition, and it changes only once a tick."""
 
 
 class Queries:
@@ -79,8 +77,6 @@ class Queries:
         self._mode = mode
         self._gather_of = gather_of
         self._inflight = 0
-        self._speculative: Snapshot | None = None
-        self._speculative_until = 0.0
 
     async def run(
         self,
@@ -206,19 +202,15 @@ class Queries:
 
     def speculative(self) -> Snapshot | None:
         """A recent closed snapshot, if there is one. It takes no message."""
-        now = asyncio.get_running_loop().time()
-        if now >= self._speculative_until:
-            oldest = self._now() - first_of_ms(SPECULATIVE_AGE_MS_MAX)
-            point = self._follower_reads.newest(oldest, range(self._reads.partition_count))
-            self._speculative = None if point is None else Snapshot(point, is_speculative=True)
-            self._speculative_until = now + SPECULATIVE_REUSE_S
-        return self._speculative if self._mode().name == "open" else None
+        point = self._follower_reads.newest(self._now() - first_of_ms(SPECULATIVE_AGE_MS_MAX))
+        if point is None or self._mode().name != "open":
+            return None
+        return Snapshot(point, is_speculative=True)
 
     async def _snapshot(
         self, freshness: Freshness, pinned: Timestamp | None, deadline: float
     ) -> tuple[Snapshot, ServedConsistency]:
         """A snapshot and its consistency: a follower read if possible, otherwise a strong one."""
-        partitions = range(self._reads.partition_count)
         while self._mode().name == "following":
             if (followed := self._standby_point(freshness, pinned)) is not None:
                 return Snapshot(followed), "follower" if pinned is None else "as_of"
@@ -229,26 +221,25 @@ class Queries:
                 )
             await asyncio.sleep(RETRY_DELAY_S)
         if pinned is not None:
-            closed = self._follower_reads.at(pinned, partitions)
+            closed = self._follower_reads.at(pinned)
             return Snapshot(closed or await self._reads.at(pinned, deadline)), "as_of"
         oldest = freshness.oldest(self._staleness_bound)
         if oldest == 0:
             return Snapshot(self._reads.eventual()), "eventual"
         if oldest is not None:
-            closed = self._follower_reads.newest(oldest, partitions)
+            closed = self._follower_reads.newest(oldest)
             if closed is not None:
                 return Snapshot(closed), freshness.consistency
         return await self._reads.snapshot(deadline), "strong"
 
     def _standby_point(self, freshness: Freshness, pinned: Timestamp | None) -> ReadPoint | None:
         """The read point on a standby, where only closed times are complete; None if too old."""
-        partitions = range(self._reads.partition_count)
         if pinned is not None:
-            return self._follower_reads.at(pinned, partitions)
+            return self._follower_reads.at(pinned)
         oldest = max(freshness.session or 0, self._mode().begins)
         if freshness.max_staleness_ms is not None:
             oldest = max(oldest, self._now() - first_of_ms(freshness.max_staleness_ms))
-        return self._follower_reads.newest(oldest, partitions)
+        return self._follower_reads.newest(oldest)
 
     def _now(self) -> Timestamp:
         """The current time. Staleness on a standby is only as accurate as both clusters' clocks."""
@@ -263,7 +254,7 @@ class Queries:
     def _has_snapshot(self) -> bool:
         """True if a closed snapshot exists or all leaders are known."""
         partitions = range(self._reads.partition_count)
-        return self._follower_reads.newest(0, partitions) is not None or all(
+        return self._follower_reads.newest(0) is not None or all(
             self._router.leader(group_of(partition)) for partition in partitions
         )
 

@@ -89,20 +89,13 @@ class StalenessBound:
     def of(self, timestamp: Timestamp) -> int | None:
         """The maximum age in milliseconds of a snapshot at ``timestamp``; None if unknown."""
         place = bisect_right(self._known, timestamp, key=_clock_of)
-        return math.ceil(self._ms_since(self._known[place - 1].asked)) if place else None
+        return math.ceil(_age_ms(self._known[place - 1], self._wall.read())) if place else None
 
     def oldest_within(self, age_ms: int) -> Timestamp | None:
         """The lowest timestamp that is known to be no older than ``age_ms``, if any is."""
-        place = bisect_left(self._known, float(-age_ms), key=lambda one: -self._ms_since(one.asked))
-        return self._known[place].clock if place < len(self._known) else None
-
-    def _ms_since(self, asked: Reading) -> float:
-        """The larger of the monotonic and the wall clock's elapsed time.
-
-        The first may stop while the machine is suspended, and the second may be set back.
-        """
         now = self._wall.read()
-        return max(now.wall_ms - asked.wall_ms, (now.steady_s - asked.steady_s) * 1000)
+        place = bisect_left(self._known, float(-age_ms), key=lambda bound: -_age_ms(bound, now))
+        return self._known[place].clock if place < len(self._known) else None
 
     # Updates.
 
@@ -138,6 +131,14 @@ class StalenessBound:
         if len(known) == KNOWN_MAX:
             del known[1 : KNOWN_MAX // 2 : 2]
         known.append(new)
+
+
+def _age_ms(bound: _Bound, now: Reading) -> float:
+    """The larger of the monotonic and the wall clock's elapsed time.
+
+    The first may stop while the machine is suspended, and the second may be set back.
+    """
+    return max(now.wall_ms - bound.asked.wall_ms, (now.steady_s - bound.asked.steady_s) * 1000)
 
 
 def _clock_of(one: _Bound) -> Timestamp:
