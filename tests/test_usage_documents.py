@@ -72,10 +72,12 @@ def test_cypher_in_a_terminal_prints_the_documented_output(shell: Shell) -> None
 
 
 @pytest.mark.usefixtures("db")
-def test_the_driver_program_prints_the_documented_output(
-    server: dict[int, int], tmp_path: Path
+@pytest.mark.parametrize(
+    ("program", "printed"), programs_of(ROOT / "docs/use/drivers.md"), ids=["first", "causal"]
+)
+def test_a_driver_program_prints_the_documented_output(
+    program: str, printed: str, server: dict[int, int], tmp_path: Path
 ) -> None:
-    [(program, printed)] = programs_of(ROOT / "docs/use/drivers.md")
     assert run_program(program, tmp_path, server) == printed
 
 

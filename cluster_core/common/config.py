@@ -480,6 +480,12 @@ class ClusterConfig:
     role: Literal["voter", "witness"] = _setting("voter", Subject.PLACEMENT)
     """A witness holds a replica of every partition and serves reads. It never votes or leads, and
     no write waits for it."""
+    bolt_read_consistency: Literal["strong", "read_your_writes"] = _setting(
+        "strong", Subject.NETWORK
+    )
+    """Consistency of Bolt transactions in read mode, unless their metadata sets kotoba.consistency.
+    With read_your_writes they see their bookmarks, may miss other writes of the last 2 s, and
+    usually need no other server."""
     memory_bytes_max: int | None = None
     """The total of the memory budget (``common/memory.py``). With None, only the limits of its
     shares apply."""

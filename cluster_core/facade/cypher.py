@@ -97,13 +97,16 @@ class CypherApi(FacadeBase):
         read_only: bool = False,
         consistency: Consistency = "strong",
         session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
         timeout_ms: int | None = None,
         eager_constraints: bool = False,
         integer_ids: bool = False,
         stream: bool = False,
         client: ClientInfo | None = None,
     ) -> CypherTransaction:
-        """Begin an explicit transaction. ``consistency`` applies only if it is ``read_only``.
+        """Begin an explicit transaction.
+
+        ``consistency`` and ``max_staleness_ms`` apply only if it is ``read_only``.
 
         ``timeout_ms`` covers the whole transaction. Without it, ``LimitConfig`` gives the timeouts
         of the transaction and of each statement. With ``eager_constraints``, a constraint
@@ -111,7 +114,7 @@ class CypherApi(FacadeBase):
         in :meth:`execute_cypher`.
         """
         self._cypher_deadline(timeout_ms)  # validates the timeout
-        freshness = Freshness(consistency, session)
+        freshness = Freshness(consistency, session, max_staleness_ms)
         return self.node.statements.begin(
             freshness,
             read_only=read_only,

@@ -6,7 +6,8 @@
                                                          │
     bytes ◄── connection ◄─────────────────────────── handler      calls the database
 
-``values``, ``summaries`` and ``failures`` translate results and errors into Bolt's terms.
+``values``, ``summaries`` and ``failures`` translate results and errors into Bolt's terms, and
+``consistency`` chooses between strong and causal reads.
 For a driver in a browser, ``websocket`` stands between the socket and the connection.
 The protocol is specified at https://neo4j.com/docs/bolt/current/.
 """

@@ -13,12 +13,11 @@ from secrets import token_hex
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
-from msgspec.structs import replace
-
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.cancellation import CancelScope
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
+from kotoba_server.bolt.consistency import METADATA_KEY, Isolation, isolation_of
 from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
 from kotoba_server.bolt.messages import (
@@ -40,7 +39,6 @@ from kotoba_server.bolt.summaries import (
     bookmark_of,
     greeting,
     routing_table,
-    session_in,
     summary_of,
 )
 from kotoba_server.bolt.values import (
@@ -115,7 +113,7 @@ class BoltHandler:
         self._is_admitted = False
         """True while it holds one of the key's read slots: from BEGIN or RUN until that ends."""
         self._transaction: CypherTransaction | None = None
-        self._only_reads = False
+        self._isolation = Isolation()
         self._default_filter = self._filter = NotificationFilter()
         """The notification filters of the connection and of the current transaction."""
         self._commits = False
@@ -270,8 +268,10 @@ class BoltHandler:
         self._admit()
         self._apply_options(options)
         self._transaction = self._database.begin_cypher(
-            read_only=self._only_reads,
-            session=session_in(options.bookmarks or ()),
+            read_only=self._isolation.read_only,
+            consistency=self._isolation.consistency,
+            session=self._isolation.session,
+            max_staleness_ms=self._isolation.max_staleness_ms,
             timeout_ms=self._timeout_of(options),
             eager_constraints=True,
             integer_ids=True,
@@ -303,21 +303,23 @@ class BoltHandler:
         kind = await self._database.cypher_access(run.statement)
         writes = kind in ("write", "schema")
         with self._access.authorizing_statement(self._scope, kind):
-            if writes and self._only_reads:
-                raise WriteInReadMode(
-                    "Writing in read access mode not allowed: use a write transaction"
-                )
+            if writes and self._isolation.read_only:
+                advice = "use a write transaction"
+                if self._isolation.consistency != "strong":
+                    advice += f", without read_your_writes as its {METADATA_KEY}"
+                raise WriteInReadMode(f"Writing in read access mode not allowed: {advice}")
             if self._transaction is not None:
                 self._commits = kind == "schema"
                 with self._interruptible():
                     return await self._transaction.run(run.statement, run.parameters)
-            session = session_in(run.options.bookmarks or ())
             self._commits = writes
             with self._interruptible():
                 return await self._database.execute_cypher(
                     run.statement,
                     run.parameters,
-                    session=session,
+                    consistency=self._isolation.consistency,
+                    session=self._isolation.session,
+                    max_staleness_ms=self._isolation.max_staleness_ms,
                     timeout_ms=self._timeout_of(run.options),
                     integer_ids=True,
                     stream=True,
@@ -327,8 +329,10 @@ class BoltHandler:
     async def _commit(self) -> bytes:
         assert self._transaction is not None
         self._check()
-        self._commits = not self._only_reads
-        return success({"bookmark": bookmark_of(await self._transaction.commit())})
+        self._commits = not self._isolation.read_only
+        # A commit can precede its bookmark, if that came from a server with a faster clock.
+        session = max(await self._transaction.commit(), self._isolation.session or 0)
+        return success({"bookmark": bookmark_of(session)})
 
     async def _take(self, wanted: messages.RowRange, *, sends: bool) -> bytes:
         if not self._has_committed:
@@ -403,7 +407,9 @@ class BoltHandler:
         self._admit()
         options = route.options or Options()
         is_system = (options.db or "").lower() == SYSTEM_DATABASE
-        self._apply_options(replace(options, db=None) if is_system else options)
+        self._apply_options(
+            Options(db=None if is_system else options.db, imp_user=options.imp_user)
+        )
         return routing_table(
             options.db and options.db.lower(),
             await self._database.ready_bolt_addresses(),
@@ -415,7 +421,7 @@ class BoltHandler:
             raise NoDatabase(f"Database does not exist. A cluster has one database, {DATABASE}")
         if options.imp_user:
             raise Forbidden("Impersonation is not supported. Log on with that user's API key")
-        self._only_reads = options.mode == "r"
+        self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)
 
     def _timeout_of(self, options: Options) -> int | None:

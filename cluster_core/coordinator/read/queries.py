@@ -194,9 +194,12 @@ class Queries:
         """A snapshot for a multi-step read. Even ``eventual`` gets a real one if available."""
         if freshness.session is not None and freshness.consistency != "strong":
             self._require_kept(freshness.session, "this session")
+        is_unbounded = (
+            freshness.max_staleness_ms is None and freshness.oldest(self._staleness_bound) == 0
+        )
         if as_of is not None:
             as_of = self._mode().kept(as_of, "as_of")
-        elif freshness.oldest(self._staleness_bound) == 0 and self._has_snapshot():
+        elif is_unbounded and self._has_snapshot():
             freshness = self._in_pages(freshness)
         return await self._snapshot(freshness, as_of, deadline)
 
@@ -230,7 +233,22 @@ class Queries:
             closed = self._follower_reads.newest(oldest)
             if closed is not None:
                 return Snapshot(closed), freshness.consistency
+            if oldest == freshness.session and freshness.max_staleness_ms is not None:
+                return await self._at_session(oldest, freshness.consistency, deadline)
         return await self._reads.snapshot(deadline), "strong"
+
+    async def _at_session(
+        self, session: Timestamp, consistency: Consistency, deadline: float
+    ) -> tuple[Snapshot, ServedConsistency]:
+        """A snapshot at a session that is recent enough, but not closed yet.
+
+        A strong snapshot proves every earlier time complete too. Reading at its own timestamp would
+        advance the session, so that a client that keeps reading would never see it closed.
+        """
+        strong = await self._reads.snapshot(deadline)
+        if session >= strong.point.timestamp or self._follower_reads.newest(0) is None:
+            return strong, "strong"  # without a closed time, the session may have been collected
+        return strong._replace(point=ReadPoint(session, strong.point.applied)), consistency
 
     def _standby_point(self, freshness: Freshness, pinned: Timestamp | None) -> ReadPoint | None:
         """The read point on a standby, where only closed times are complete; None if too old."""

@@ -231,7 +231,9 @@ async def test_bookmarks_map_to_sessions_and_timeouts_are_capped(
     assert database.calls[-1][1].pop("client").username == "writer"
     assert database.calls[-1][1] == {
         "read_only": False,
+        "consistency": "strong",
         "session": TIMESTAMP,
+        "max_staleness_ms": None,
         "timeout_ms": 3_600_000,
         "eager_constraints": True,
         "integer_ids": True,

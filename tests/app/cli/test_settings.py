@@ -125,6 +125,7 @@ def test_a_core_setting_reaches_its_configuration_field(setting) -> None:
     others = {
         "zone": "eu/1",
         "role": "witness",
+        "bolt_read_consistency": "read_your_writes",
         "backup_targets": ("/backups",),
         "consistency_check_share": 0.5,
         "import_dir": "/import",

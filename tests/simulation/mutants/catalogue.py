@@ -9,6 +9,7 @@ from typing import Final
 from tests.simulation.mutants import (
     of_backups,
     of_cache,
+    of_causal_reads,
     of_column_cache,
     of_constraints,
     of_damage,
@@ -62,6 +63,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_statements.MUTANTS,
     *of_predicates.MUTANTS,
     *of_speculation.MUTANTS,
+    *of_causal_reads.MUTANTS,
     *of_write_sets.MUTANTS,
     *of_time.MUTANTS,
     *of_feed.MUTANTS,
