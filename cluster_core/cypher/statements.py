@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import Literal, Protocol
+from typing import Literal, NamedTuple, Protocol
 
 import msgspec
 
@@ -23,6 +23,7 @@ __all__ = [
     "PlanStep",
     "Program",
     "ResultStream",
+    "Statement",
     "Table",
 ]
 
@@ -174,6 +175,22 @@ class ResultStream(Protocol):
         ...
 
 
+class Statement(NamedTuple):
+    """A prepared statement with its parameters."""
+
+    text: str
+    program: Program
+    parameters: Mapping[str, Datum]
+    now_ms: int
+    integer_ids: bool = False
+
+    @property
+    def required_access(self) -> Access | Literal["load"]:
+        """The access that it needs. "load" is a read that uses ``LOAD CSV``."""
+        program = self.program
+        return "load" if program.access == "read" and program.reads_files else program.access
+
+
 class CypherTransaction(Protocol):
     """An explicit transaction of several statements, with optimistic concurrency control.
 
@@ -190,7 +207,7 @@ class CypherTransaction(Protocol):
     def is_open(self) -> bool: ...
 
     async def run(
-        self, statement: str, parameters: Mapping[str, Datum] | None = None
+        self, statement: str | Statement, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:
         """Run a statement. A new element has its final CID, but no timestamps yet.
 

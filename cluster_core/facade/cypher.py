@@ -17,7 +17,7 @@ from cluster_core.facade.base import FacadeBase, invalid_argument
 from cluster_core.server.server import Server
 
 if TYPE_CHECKING:
-    from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction
+    from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction, Statement
     from cluster_core.cypher.values import Datum
 
 __all__ = ["CypherApi"]
@@ -32,15 +32,33 @@ class CypherApi(FacadeBase):
         "load" is a read that uses ``LOAD CSV``.
         Raises the statement's syntax or semantic error, if it has one.
         """
-        prepared = await self.lifecycle.retry_read(
-            self._deadline(None), lambda node: node.statements.prepare(statement, None)
+        return (await self.prepare_cypher(statement)).required_access
+
+    async def prepare_cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Datum] | None = None,
+        *,
+        integer_ids: bool = False,
+    ) -> Statement:
+        """Prepare one run of ``statement``, for a caller that must authorize it first.
+
+        :meth:`execute_cypher` and a transaction's ``run`` take the result in place of these
+        arguments. Raises the statement's syntax or semantic error, if it has one.
+        """
+        return await self._prepare(statement, parameters, integer_ids, self._deadline(None))
+
+    def _prepare(
+        self, text: str, parameters: Mapping[str, Datum] | None, integer_ids: bool, deadline: float
+    ) -> Awaitable[Statement]:
+        return self.lifecycle.retry_read(
+            deadline,
+            lambda node: node.statements.prepare(text, parameters, integer_ids=integer_ids),
         )
-        program = prepared.program
-        return "load" if program.access == "read" and program.reads_files else program.access
 
     async def execute_cypher(
         self,
-        statement: str,
+        statement: str | Statement,
         parameters: Mapping[str, Datum] | None = None,
         *,
         consistency: Consistency | None = None,
@@ -67,10 +85,10 @@ class CypherApi(FacadeBase):
         ``client`` identifies the caller in :meth:`running_transactions`.
         """
         deadline = self._cypher_deadline(timeout_ms)
-        prepared = await self.lifecycle.retry_read(
-            deadline,
-            lambda node: node.statements.prepare(statement, parameters, integer_ids=integer_ids),
-        )
+        if isinstance(statement, str):
+            prepared = await self._prepare(statement, parameters, integer_ids, deadline)
+        else:
+            prepared = statement
         if prepared.program.access == "schema":  # report an outage before the long timeout
             soon = min(deadline, self._deadline(None))
             await self.node.router.leader_for_client(META_GROUP, soon)

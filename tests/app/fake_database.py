@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from hashlib import sha256
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -40,7 +41,7 @@ from cluster_core.common.status import (
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.execution.delete_all import Cleared
-from cluster_core.cypher.statements import Access, CypherResult
+from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.errors import DependencyFailed, KotobaError, NotFound, Unavailable
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation
 from cluster_core.graph.model.entities import Edge, Vertex
@@ -145,13 +146,11 @@ class FakeTransaction:
     def __init__(self, database: FakeDatabase) -> None:
         self._database = database
 
-    async def run(
-        self, statement: str, parameters: Mapping[str, Any] | None = None
-    ) -> CypherResult:
-        return await self._database.execute_cypher(statement, parameters)
+    async def run(self, statement: Statement) -> CypherResult:
+        return await self._database.execute_cypher(statement)
 
     async def commit(self) -> int:
-        return (await self.run("commit")).timestamp
+        return (await self.run(await self._database.prepare_cypher("commit"))).timestamp
 
     def rollback(self) -> None:
         self._database.calls.append(("rollback", {}))
@@ -286,16 +285,18 @@ class FakeDatabase:
         query = query.query if isinstance(query, KeyedQuery) else query
         return explain(query, [], 64)
 
-    async def cypher_access(self, statement: str) -> Access:
-        return {"CREATE": "write", "DROP": "schema"}.get(statement.partition(" ")[0], "read")  # type: ignore[return-value]
-
-    async def execute_cypher(
+    async def prepare_cypher(
         self, statement: str, parameters: Mapping[str, Any] | None = None, **how: Any
-    ) -> CypherResult:
+    ) -> Statement:
+        access = {"CREATE": "write", "DROP": "schema"}.get(statement.partition(" ")[0], "read")
+        program: Any = SimpleNamespace(access=access, reads_files=False)
+        return Statement(statement, program, parameters or {}, 0, **how)
+
+    async def execute_cypher(self, statement: Statement, **how: Any) -> CypherResult:
         """One row, of the parameters."""
-        self._note(statement, **how)
+        self._note(statement.text, **how)
         await self.cypher_may_end.wait()
-        given, access = parameters or {}, await self.cypher_access(statement)
+        given, access = statement.parameters, statement.program.access
         rows = [list(given.values())]
         return CypherResult(columns=list(given), rows=rows, access=access, timestamp=TIMESTAMP)
 

@@ -300,7 +300,10 @@ class BoltHandler:
         )
 
     async def _execute(self, run: messages.Run) -> CypherResult:
-        kind = await self._database.cypher_access(run.statement)
+        statement = await self._database.prepare_cypher(
+            run.statement, run.parameters, integer_ids=True
+        )
+        kind = statement.required_access
         writes = kind in ("write", "schema")
         with self._access.authorizing_statement(self._scope, kind):
             if writes and self._isolation.read_only:
@@ -311,17 +314,15 @@ class BoltHandler:
             if self._transaction is not None:
                 self._commits = kind == "schema"
                 with self._interruptible():
-                    return await self._transaction.run(run.statement, run.parameters)
+                    return await self._transaction.run(statement)
             self._commits = writes
             with self._interruptible():
                 return await self._database.execute_cypher(
-                    run.statement,
-                    run.parameters,
+                    statement,
                     consistency=self._isolation.consistency,
                     session=self._isolation.session,
                     max_staleness_ms=self._isolation.max_staleness_ms,
                     timeout_ms=self._timeout_of(run.options),
-                    integer_ids=True,
                     stream=True,
                     client=self._new_client(run.options),
                 )

@@ -272,7 +272,8 @@ class DataHandlers:
         headers = headers_of(scope)
         times = times_of(request, headers, self._limits)
         idempotency_key = idempotency_key_of(headers)
-        kind = await self._database.cypher_access(request.statement)
+        statement = await self._database.prepare_cypher(request.statement, parameters)
+        kind = statement.required_access
         only_reads = kind in ("read", "load")
         if only_reads:  # clients cannot tell, so they send a key with every statement
             idempotency_key = None
@@ -282,8 +283,7 @@ class DataHandlers:
         client.wants_notifications = True
         with self._access.authorizing_statement(scope, kind):
             running = self._database.execute_cypher(
-                request.statement,
-                parameters,
+                statement,
                 consistency=request.consistency,
                 as_of=times.as_of,
                 session=times.session,
@@ -320,9 +320,10 @@ class DataHandlers:
                     raise invalid(name, "does not apply inside a transaction")
             if idempotency_key_of(headers_of(scope)) is not None:
                 raise invalid("header.idempotency-key", "does not apply inside a transaction")
-            kind = await self._database.cypher_access(request.statement)
+            statement = await self._database.prepare_cypher(request.statement, parameters)
+            kind = statement.required_access
             with self._access.authorizing_statement(scope, kind):
-                running = transaction.run(request.statement, parameters)
+                running = transaction.run(statement)
                 # A schema command commits at once, so it must not be cancelled.
                 return await (running if kind == "schema" else while_connected(receive, running))
 

@@ -46,7 +46,7 @@ from cluster_core.server.diagnostics import Issue
 from cluster_core.topology.placement.distribution import DistributionStats
 
 if TYPE_CHECKING:
-    from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction
+    from cluster_core.cypher.statements import CypherResult, CypherTransaction, Statement
     from cluster_core.cypher.values import Datum
 
 __all__ = ["Database", "EventSubscription", "WriteConsistency"]
@@ -143,13 +143,19 @@ class Database(Protocol):
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
     ) -> Explanation: ...
 
-    async def cypher_access(self, statement: str) -> Access | Literal["load"]:
-        """Classify a statement as read, write or schema change without running it."""
+    async def prepare_cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Datum] | None = None,
+        *,
+        integer_ids: bool = False,
+    ) -> Statement:
+        """Prepare a statement, which tells the access that it needs, without running it."""
         ...
 
     async def execute_cypher(
         self,
-        statement: str,
+        statement: str | Statement,
         parameters: Mapping[str, Datum] | None = None,
         *,
         consistency: Consistency = "strong",

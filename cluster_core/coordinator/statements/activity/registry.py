@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from hashlib import sha256
 from itertools import count, islice
 from math import inf, isfinite
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from cluster_core.common.activity import (
     DATABASE,
@@ -32,10 +32,9 @@ from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Terminated
 
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
-    from cluster_core.cypher.statements import Program
-    from cluster_core.cypher.values import Datum
+    from cluster_core.cypher.statements import Statement
 
-__all__ = ["Activity", "ActivityRegistry", "Statement", "timed_out"]
+__all__ = ["Activity", "ActivityRegistry", "timed_out"]
 
 log = logging.getLogger("kotoba.slow_statements")
 
@@ -52,16 +51,6 @@ def _without_url_secrets(text: str) -> str:
     return _URL.sub(
         lambda it: name_of(it[0]), text[: STATEMENT_CHARACTERS_MAX + URL_CHARACTERS_MAX]
     )
-
-
-class Statement(NamedTuple):
-    """A prepared statement with its parameters."""
-
-    text: str
-    program: Program
-    parameters: Mapping[str, Datum]
-    now_ms: int
-    integer_ids: bool = False
 
 
 def timed_out(kind: type[OutcomeUnknown] = OutcomeUnknown) -> OutcomeUnknown:

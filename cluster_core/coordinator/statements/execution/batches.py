@@ -21,7 +21,7 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Timestamp
-from cluster_core.coordinator.statements.activity.registry import Activity, Statement, timed_out
+from cluster_core.coordinator.statements.activity.registry import Activity, timed_out
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import (
     RetryLoop,
@@ -33,7 +33,7 @@ from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.results import load_record, stamp
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.errors import StatementTimedOut
-from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.cypher.store import BatchOutcome, BatchWork
 from cluster_core.errors import (
     Conflict,

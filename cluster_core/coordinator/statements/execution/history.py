@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.coordinator.statements.activity.registry import Statement
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import conflict, run_once
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.results import encode_observed
-from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.errors import RequestError
 from cluster_core.graph.model.values import encode_message
 

@@ -19,12 +19,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.common.deadlines import within
-from cluster_core.coordinator.statements.activity.registry import Statement
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.cypher.engine import review_of
 from cluster_core.cypher.notifications import Name, unknown_name
-from cluster_core.cypher.statements import CypherResult, Effects
+from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.cypher.store import Of, Search
 from cluster_core.errors import KotobaError, TooLarge
 from cluster_core.graph.indexes.definitions import properties_of

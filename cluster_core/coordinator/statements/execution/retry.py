@@ -13,7 +13,7 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import wall_of
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.versions import VALIDATION_ROUNDS
-from cluster_core.coordinator.statements.activity.registry import Activity, Statement
+from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
@@ -30,7 +30,7 @@ from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.sizes import limiting_values
-from cluster_core.cypher.statements import CypherResult, Table
+from cluster_core.cypher.statements import CypherResult, Statement, Table
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     AlreadyExists,

@@ -23,7 +23,7 @@ from cluster_core.common.types import Timestamp
 from cluster_core.common.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
-from cluster_core.coordinator.statements.activity.registry import Activity, Statement
+from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.notifier import Notifier
@@ -43,7 +43,7 @@ from cluster_core.coordinator.statements.execution.transactions import OpenTrans
 from cluster_core.coordinator.statements.results import decode_stored_result, encode_stored_result
 from cluster_core.coordinator.statements.writes.size_advice import advising
 from cluster_core.coordinator.write.delivery import unknown
-from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     IdempotencyKeyReused,

@@ -20,13 +20,12 @@ from msgspec.structs import replace
 from cluster_core.common.deadlines import within
 from cluster_core.common.supervision import spawn
 from cluster_core.coordinator.statements.activity.admission import Admission
-from cluster_core.coordinator.statements.activity.registry import Statement
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import execute, result_of
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.sizes import limiting_values
-from cluster_core.cypher.statements import CypherResult, Table
+from cluster_core.cypher.statements import CypherResult, Statement, Table
 from cluster_core.errors import InvalidRequest, KotobaError, TooLarge
 
 __all__ = ["CLIENT_WAIT_S_MAX", "SuspendedStatement", "run_streaming"]

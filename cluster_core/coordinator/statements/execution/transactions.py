@@ -30,7 +30,6 @@ from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
-from cluster_core.coordinator.statements.activity.registry import Statement
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.history import History
@@ -50,7 +49,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import commit_item
 from cluster_core.cypher.errors import NeedsImplicitTransaction
-from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     Conflict,
@@ -144,13 +143,15 @@ class OpenTransaction:
         return self._store is not None
 
     async def run(
-        self, statement: str, parameters: Mapping[str, Datum] | None = None
+        self, statement: str | Statement, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:
         store = self._require_open()
         try:
-            prepared = await prepare_statement(
-                self._context, statement, parameters, integer_ids=self._integer_ids
-            )
+            prepared = statement
+            if isinstance(prepared, str):
+                prepared = await prepare_statement(
+                    self._context, prepared, parameters, integer_ids=self._integer_ids
+                )
             self._require_allowed(prepared)
             is_first, self._has_run = not self._has_run, True
             if prepared.program.in_transactions:

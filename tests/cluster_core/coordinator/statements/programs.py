@@ -9,10 +9,9 @@ from typing import Any
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import in_ms
 from cluster_core.coordinator.read.follower_reads import Freshness
-from cluster_core.coordinator.statements.activity.registry import Statement
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.cypher.statements import Access, CypherResult, Table
+from cluster_core.cypher.statements import Access, CypherResult, Statement, Table
 from cluster_core.cypher.store import Search, Store
 from cluster_core.cypher.values import Datum
 
