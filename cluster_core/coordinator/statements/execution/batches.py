@@ -12,7 +12,7 @@ it fails. Neither a timeout nor a termination therefore leaves the number of com
 from __future__ import annotations
 
 import asyncio
-from functools import cache, partial
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -71,7 +71,7 @@ class Batches:
         self._latest: Timestamp = 0
         snapshot_reader = context.snapshot_reader(track_reads=False, lasting=True)
         snapshot_reader.begin(in_ms(timeout_ms))
-        self._store = SnapshotStore(context, snapshot_reader, cache(context.origin), self._start)
+        self._store = SnapshotStore(context, snapshot_reader, context.lazy_origin(), self._start)
         self._store.report_to(activity)
         activity.on_terminate = self._terminate_batches
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -91,6 +92,18 @@ class StatementContext:
     def _speculative_limits(self) -> LimitConfig:
         most = min(self.limits.query_scanned_max, SCANNED_MAX)
         return replace(self.limits, query_scanned_max=most)
+
+    def lazy_origin(self, partition: int | None = None) -> Callable[[], Origin]:
+        """Return a function that creates an origin on its first call, and then repeats it."""
+        origin: Origin | None = None
+
+        def get() -> Origin:
+            nonlocal origin
+            if origin is None:
+                origin = self.origin(partition)
+            return origin
+
+        return get
 
     def origin(self, partition: int | None = None) -> Origin:
         """Return a new origin. The default partition is one that this server leads, if any."""

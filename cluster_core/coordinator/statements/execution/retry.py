@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from functools import cache, partial
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
@@ -331,7 +330,7 @@ def writable(
     reader = context.snapshot_reader(track_reads=True)
     if speculative:
         context.speculate(reader)
-    return SnapshotStore(context, reader, cache(partial(context.origin, partition)))
+    return SnapshotStore(context, reader, context.lazy_origin(partition))
 
 
 async def committed(

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from functools import cache, partial
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -101,7 +101,7 @@ class OpenTransaction:
         self._is_read_only = read_only
         self._integer_ids = integer_ids
         self._session = freshness.session or 0
-        self._origin = cache(context.origin)
+        self._origin = context.lazy_origin()
         self._freshness = freshness if read_only else Freshness()
         self._eager_constraints = eager_constraints
         self._store: SnapshotStore | None = self._new_store()
@@ -113,7 +113,8 @@ class OpenTransaction:
         self._whole_ms = timeout_ms or context.limits.open_transaction_ms
         self._step_ms = timeout_ms or context.limits.cypher_timeout_ms
         self._deadline = in_ms(self._whole_ms)
-        self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
+        self._timers = context.activity.local.timers
+        self._timers.set(self._expire, self._deadline)
         self._has_expired = False
         self._has_run = False
         self._streams = stream
@@ -295,7 +296,7 @@ class OpenTransaction:
 
     async def _run_batches(self, statement: Statement, store: SnapshotStore) -> CypherResult:
         """Each batch has a statement's timeout. That of the transaction starts again afterwards."""
-        self._timer.cancel()
+        self._timers.clear(self._expire)
         self._activity.begin_statement(statement)
         try:
             with self._admission.statement():
@@ -369,7 +370,7 @@ class OpenTransaction:
 
     def _close(self) -> None:
         self._store = self._history = None
-        self._timer.cancel()
+        self._timers.clear(self._expire)
         self._admission.close()
         for one in self._suspended.copy():
             one.close(self._end_error())
@@ -428,8 +429,7 @@ class OpenTransaction:
 
     def _move_deadline(self, seconds: float) -> None:
         self._deadline += seconds
-        self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
+        self._timers.set(self._expire, self._deadline)
 
 
 def _read_set_of(store: SnapshotStore) -> list[tuple[GroupId, ReadSet]]:
