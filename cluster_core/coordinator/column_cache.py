@@ -20,9 +20,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import aclosing, closing, suppress
-from itertools import chain, compress
+from itertools import chain, compress, starmap
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -48,7 +48,7 @@ from cluster_core.coordinator.read.version_source import (
     VersionPage,
     VersionSource,
 )
-from cluster_core.errors import HistoryCollected, KotobaError
+from cluster_core.errors import HistoryCollected, KotobaError, OutcomeUnknown
 from cluster_core.graph.model.records import VERTEX, record_kind
 from cluster_core.query.cached_scans import CachedGather
 from cluster_core.replication.host import ReplicationHost
@@ -71,6 +71,10 @@ TOO_LARGE_PAUSE: Final = 100
 """After a build that did not fit, the pause is this many times its duration."""
 SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
+FOLLOWER_S_MAX: Final = 1.0
+"""The timeout of an advance that reads remote followers, which may lag far behind."""
+LEADERS_ONLY_S: Final = 30.0
+"""After such an advance has failed, remote partitions are read from their leaders for this long."""
 REST_SHARE: Final = 0.5
 REST_S_MAX: Final = 0.005
 REST_TURNS: Final = 24
@@ -80,6 +84,8 @@ _KEY: Final = np.dtype(
 """A versioned ENTITY key. An id is unique only together with its group."""
 _CHANGES_PER_TURN: Final = 200
 _KEPT_SINCE: Final = attrgetter("horizon", "mode.begins")
+
+_Read = Callable[[NodeId, list[Partition]], Coroutine[None, None, None]]
 
 
 class _Overflow(Exception):
@@ -135,6 +141,7 @@ class ColumnCache:
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._advance_began = 0.0
+        self._leaders_until = 0.0
         self._deriving: asyncio.Task[None] | None = None
         self._is_closed = False
 
@@ -354,10 +361,24 @@ class ColumnCache:
                         raise _Overflow
 
         servers = self._source.by_server(current.cursor.stale(point), point)
-        await together([read(server, partitions) for server, partitions in servers.items()])
+        await self._read_all(servers, read)
         if not current.cursor.is_continued_by(states):
             raise _Superseded
         return vertices, edges
+
+    async def _read_all(self, servers: dict[NodeId, list[Partition]], read: _Read) -> None:
+        """Read from as few peers as possible, unless a follower has recently failed or lagged."""
+        now = asyncio.get_running_loop().time()
+        if now < self._leaders_until or not (fewer := self._source.with_fewer_peers(servers)):
+            await together(list(starmap(read, servers.items())))
+            return
+        self._leaders_until = now + LEADERS_ONLY_S  # unless this succeeds
+        try:
+            async with asyncio.timeout(FOLLOWER_S_MAX):
+                await together(list(starmap(read, fewer.items())))
+        except TimeoutError:
+            raise OutcomeUnknown("a follower did not reach the snapshot in time") from None
+        self._leaders_until = 0.0
 
     # Building.
 

@@ -179,6 +179,28 @@ class VersionSource:
             servers.setdefault(server, []).append(partition)
         return dict(sorted(servers.items(), key=lambda it: it[0] == self._reads.node_id))
 
+    def with_fewer_peers(
+        self, servers: dict[NodeId, list[Partition]]
+    ) -> dict[NodeId, list[Partition]] | None:
+        """Regroup the result of :meth:`by_server`, if that saves a request (greedy set cover).
+
+        A peer that is asked anyway then also serves partitions that it only follows.
+        """
+        here, tables = self._reads.node_id, self._router.tables
+        offers = {peer: set(some) for peer, some in servers.items() if peer != here}
+        if len(offers) < 2:
+            return None
+        left = set().union(*offers.values())
+        for partition in left:
+            for peer in offers.keys() & tables[group_of(partition)].nodes:
+                offers[peer].add(partition)
+        chosen = {here: servers[here]} if here in servers else {}
+        while left:
+            _, peer = max([(len(some & left), peer) for peer, some in offers.items()])
+            chosen[peer] = sorted(offers[peer] & left)
+            left -= offers[peer]
+        return chosen if len(chosen) < len(servers) else None
+
     async def pages(
         self,
         server: NodeId,

@@ -16,6 +16,7 @@ import pytest
 from cluster_core.columns import generation
 from cluster_core.columns.view import GraphView
 from cluster_core.common.ports import DATA
+from cluster_core.common.types import group_of
 from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.read import version_source
 from cluster_core.coordinator.read.version_source import VersionSource
@@ -116,6 +117,35 @@ def test_statements_wait_longer_for_an_advance_over_slow_links(monkeypatch):
         assert await cached(node) == [1] * 4
 
     play_cached(scenario, 0, nodes=5)
+
+
+def test_an_advance_asks_few_peers_but_only_leaders_after_a_follower_has_lagged(monkeypatch):
+    asked, is_lagging, serve = [], False, VersionSource._page
+
+    async def recording(self, request):
+        replicas = [self._replica(group_of(it)) for it in request.partitions]
+        if self._reads.node_id != "node1":
+            asked.append(all(it.is_leader for it in replicas))
+            await asyncio.sleep(5 if is_lagging and not asked[-1] else 0)
+        return await serve(self, request)
+
+    async def scenario(world):
+        nonlocal is_lagging
+        vertices, node = (await populated(world)).values(), world.nodes[0]
+        await cached(node)
+        monkeypatch.setattr(VersionSource, "_page", recording)
+        requests = []
+        for n in (1, 2, 3):
+            is_lagging = n > 1
+            asked.clear()
+            for vertex in vertices:
+                await update(node, vertex, n=n)
+            assert await (stored_or_cached if n == 2 else cached)(node) == [n] * len(vertices)
+            requests.append(asked.copy())
+        assert len(requests[0]) < len(requests[2])
+        assert all(requests[2])
+
+    play_cached(scenario, 0, nodes=5, config=replace(IDLE, partition_count=12))
 
 
 def test_a_json_find_on_the_cache_loads_its_rows_from_other_servers(monkeypatch):
