@@ -14,6 +14,7 @@ import asyncio
 from bisect import bisect_left, bisect_right
 from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
+from operator import attrgetter
 from typing import Any, Final, NamedTuple, Protocol, TypeVar, cast
 from weakref import WeakSet, WeakValueDictionary
 
@@ -133,7 +134,7 @@ class Generation:
 
     @property
     def derived_bytes(self) -> int:
-        return sum(it.size_bytes for it in self._derived.values())
+        return sum(map(attrgetter("size_bytes"), self._derived.values()))
 
     @property
     def size_bytes(self) -> int:

@@ -49,6 +49,7 @@ class ValueIndex:
     def __init__(self, column: PropertyColumn, base: IndexPart, end: int) -> None:
         self.column = column
         self.base = base
+        self._base_bytes = base.size_bytes
         self.tail = IndexPart()
         self.end = end
         """The rows below this one are indexed."""
@@ -69,4 +70,4 @@ class ValueIndex:
 
     @property
     def size_bytes(self) -> int:
-        return self.base.size_bytes + self.tail.size_bytes
+        return self._base_bytes + self.tail.size_bytes

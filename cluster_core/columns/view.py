@@ -236,6 +236,9 @@ class GraphView:
         while (begin := index.end) < end:
             wanted = self.kinds_with(table, labels)
             rows = wanted.take(table.kind[begin:end]).nonzero()[0] + begin
+            if not len(rows):  # most writes are to other labels
+                index.end = end
+                break
             entries = await self._entries(rows, name, index.column)
             if index.end == begin:  # or another statement has extended it meanwhile
                 index.tail, index.end = index.tail.extended(rows, *entries), end

@@ -219,11 +219,11 @@ class ColumnCache:
         self._trim_to(min(self._bytes_max, self._reservation.room_bytes - self._unfinished_bytes))
 
     def _trim_to(self, size_bytes: int) -> None:
-        generations = self._still_read()
-        generations += [] if self.latest is None else [self.latest]
+        generations = self._still_read() if self._retired else []
+        generations += [] if self._current is None else [self._current.generation]
         size = 0
         for done, generation in enumerate(generations, 1):
-            newer = sum(it.size_bytes for it in generations[done:])
+            newer = sum(map(attrgetter("size_bytes"), generations[done:]))
             size += generation.shrink(size_bytes - size - newer)
         self._metrics.size_bytes = size
         self._reservation.record(size + self._unfinished_bytes)

@@ -52,17 +52,30 @@ class InterleavingStage(Stage):
                 yield RowBatch(output) if isinstance(output, list) else output
 
 
-async def in_input_order(
+def in_input_order(
     run: ExecutionContext,
     rows: B,
     tag: int | None,
     produce: Callable[[B], AsyncGenerator[Batch, None]],
     size_of: Callable[[Batch], int] = len,
 ) -> AsyncGenerator[Batch, None]:
-    """Yield the output of ``produce``, in the order of ``rows`` if ``tag`` names a free slot.
+    """Yield the output of ``produce``, in the order of ``rows`` if ``tag`` names a free slot."""
+    if len(rows) == 1 or (tag is None and len(rows)):
+        return produce(rows)
+    return _in_groups(run, rows, tag, produce, size_of)
 
-    The output of a group of rows is buffered and sorted. If it exceeds one batch, it is discarded
-    and a smaller group is tried. The output of a single row streams.
+
+async def _in_groups(
+    run: ExecutionContext,
+    rows: B,
+    tag: int | None,
+    produce: Callable[[B], AsyncGenerator[Batch, None]],
+    size_of: Callable[[Batch], int],
+) -> AsyncGenerator[Batch, None]:
+    """Buffer and sort the output of each group of rows.
+
+    If it exceeds one batch, it is discarded and a smaller group is tried. The output of a single
+    row streams.
     """
     begin, count, size_max, small_groups = 0, len(rows), run.batch_rows, 0
     while begin < len(rows):

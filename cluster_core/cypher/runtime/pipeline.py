@@ -185,21 +185,25 @@ class BlockingStage(Stage):
         if not isinstance(batch, ColumnBatch):
             await self.count(batch.rows())
             return
-        for vector in map(batch.column, batch.slots):
-            await self.count_vector(vector)
+        await self.count_vectors(list(map(batch.column, batch.slots)), len(batch))
 
-    async def count_vector(self, vector: Vector) -> None:
-        width = vector.numbers.shape[1] if type(vector) is RelationshipLists else 1
-        self.keep(0 if type(vector) is Scalar else _VECTOR_VALUE_BYTES * width * len(vector))
-        for values in batched(objects_in(vector)):
-            if _SMALL.issuperset(map(type, values)):
-                self.keep(ITEM_BYTES * len(values))
-                await self.run.spend(len(values) // 16)
-                continue
-            for value in values:
-                self.keep(self._size_of(value))
-                await self.run.spend(2)
-        await self.run.spend(len(vector) // _VECTOR_ROWS_PER_WORK)
+    async def count_vectors(self, vectors: list[Vector], rows: int) -> None:
+        """Like :meth:`count`, for columns of ``rows`` values each."""
+        width = 0
+        for vector in vectors:
+            if type(vector) is not Scalar:
+                width += vector.numbers.shape[1] if type(vector) is RelationshipLists else 1
+        self.keep(_VECTOR_VALUE_BYTES * width * rows)
+        for objects in filter(None, map(objects_in, vectors)):
+            for values in batched(objects):
+                if _SMALL.issuperset(map(type, values)):
+                    self.keep(ITEM_BYTES * len(values))
+                    await self.run.spend(len(values) // 16)
+                    continue
+                for value in values:
+                    self.keep(self._size_of(value))
+                    await self.run.spend(2)
+        await self.run.spend(len(vectors) * (rows // _VECTOR_ROWS_PER_WORK))
 
     @contextmanager
     def lending(self) -> Iterator[None]:

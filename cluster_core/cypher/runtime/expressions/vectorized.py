@@ -49,6 +49,7 @@ __all__ = [
 _ROWS_PER_WORK: Final = 200
 """A kernel takes about 5 ns per row."""
 _STRINGS_PER_WORK: Final = 10
+_value_of: Final = attrgetter("value")
 _is_deleted: Final = attrgetter("deleted")
 
 
@@ -88,11 +89,12 @@ class Operation(BatchEvaluator):
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
         operands = [await operand.vector(run, batch) for operand in self.operands]
-        scalars = [it.value for it in operands if type(it) is Scalar]
-        if len(scalars) == len(operands) and not self.is_random:
+        kinds = set(map(type, operands))
+        if kinds <= {Scalar} and not self.is_random:
+            scalars = list(map(_value_of, operands))
             return Scalar(await self.by_value.value(run, scalars), len(batch))
         if (result := await self.applied(run, operands)) is not None:
-            is_text = any(type(it) in (Strings, Objects) for it in operands)
+            is_text = Strings in kinds or Objects in kinds
             await run.spend(2 + len(batch) // (_STRINGS_PER_WORK if is_text else _ROWS_PER_WORK))
             return result
         varying = [it for it in operands if type(it) is not Scalar]

@@ -95,7 +95,7 @@ class Group(BatchStage, BlockingStage):
             if len(firsts):
                 self.firsts.append([key.take(firsts) for key in keys])
                 for key in self.firsts[-1]:
-                    await self.count_vector(key)
+                    await self.count_vectors([key], len(key))
         else:
             groups = np.zeros(len(batch), np.int64)
         for (target, aggregation), state in zip(self.aggregations, self.states, strict=True):

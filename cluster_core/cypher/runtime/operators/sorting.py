@@ -94,11 +94,11 @@ class Sort(BatchStage, BlockingStage):
 
     async def _select(self, batch: Batch, keys: list[Vector], count: int) -> None:
         """Keep the best ``count`` rows, and up to as many others as fill a batch."""
-        last = np.array([len(batch) - 1])
-        is_ordered = (
-            self.presorted is not None and batch.column(self.presorted).take(last).values()[0]
-        )
-        latest = keys[0].take(last)
+        is_ordered, latest = False, None
+        if self.presorted is not None:
+            last = np.array([len(batch) - 1])
+            is_ordered = batch.column(self.presorted).take(last).values()[0]
+            latest = keys[0].take(last)
         if len(batch) > 2 * count and (best := _best(keys[0], self.keys[0][1], count)) is not None:
             batch, keys = batch.take(best), [key.take(best) for key in keys]
         await self._hold(batch, keys)
@@ -108,7 +108,7 @@ class Sort(BatchStage, BlockingStage):
             order = await self._order([block])
             self.release()
             await self._hold(batch.take(order[:count]), [key.take(order[:count]) for key in keys])
-            if is_ordered and len(order) >= count:
+            if is_ordered and latest is not None and len(order) >= count:
                 worst = keys[0].take(order[count - 1 : count])
                 self.satisfied = self._precedes(worst.values()[0], latest.values()[0])
 
