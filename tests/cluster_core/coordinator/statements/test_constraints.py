@@ -195,3 +195,21 @@ async def test_a_violation_fails_only_its_own_batch(cluster):
         IN TRANSACTIONS OF 1 ROW ON ERROR CONTINUE
     """
     assert await run(cluster, batches, "MATCH (s:Ship) RETURN s.name ORDER BY s.name") == [[1], [4]]
+
+
+@pytest.mark.parametrize(
+    "statements",
+    [
+        ["MATCH (s:Ship {no: 1}) SET s.n = 1", "CREATE (:Ship {no: 1})"],
+        ["MATCH (s:Ship {no: 1}) CREATE (:Ship {no: 1}) SET s.n = 1"],
+        ["MATCH (s:Ship) SET s.no = 2", "CREATE (:Ship {no: 1})", "MATCH (s {no: 2}) SET s.no = 1"],
+    ],
+)
+async def test_a_statement_cannot_take_the_key_of_an_updated_node(cluster, statements):
+    await run(cluster, "CREATE CONSTRAINT FOR (s:Ship) REQUIRE s.no IS UNIQUE")
+    await run(cluster, "CREATE (:Ship {no: 1})")
+    transaction = cluster.begin_cypher(eager_constraints=True)
+    for statement in statements[:-1]:
+        await transaction.run(statement)
+    with pytest.raises(AlreadyExists):
+        await transaction.run(statements[-1])
