@@ -83,7 +83,7 @@ __all__ = ["Snapshot", "SnapshotRounds"]
 PAUSE_ROUNDS: Final = 2
 PAUSE_S_MAX: Final = 0.005
 """After a round with concurrent readers, the runner lets more gather, as in a group commit. The
-pause is a multiple of the round's duration, so it grows with the load. No hold is active in it.
+pause is a multiple of the round's duration, so it grows with the load. It prolongs no hold.
 """
 
 
@@ -116,12 +116,13 @@ class SnapshotRounds:
         self._ticket = router.rpc.last_request
         """The number of the newest reader. Like a request id, it is not reused after a restart."""
         self._reading: asyncio.Task[None] | None = None
+        self._is_closed = False
         self._has_failed = False
         self._round_s = 0.0
         """The duration of the last round 1."""
         self._paused_until = 0.0
         self._delegator = Delegator(router, partition_count, self._on_grant)
-        self._remote = RemoteReaders(router, self._start)
+        self._remote = RemoteReaders(router, self._on_remote_reader)
         self.runner = SnapshotRunner(
             router,
             leaders,
@@ -138,6 +139,7 @@ class SnapshotRounds:
         self._remote.on_peer_down(peer)
 
     async def close(self) -> None:
+        self._is_closed = True
         if self._reading is not None:
             self._reading.cancel()
             await asyncio.gather(self._reading, return_exceptions=True)
@@ -169,6 +171,10 @@ class SnapshotRounds:
     def is_stalled(self) -> bool:
         """True if readers are waiting because not every partition has a leader."""
         return self._has_failed and self._reading is not None
+
+    def _on_remote_reader(self) -> None:
+        if not self._is_closed:
+            self._start()
 
     def _start(self) -> None:
         if self._reading is None:

@@ -143,6 +143,22 @@ def test_a_failed_runner_costs_at_most_one_timeout(fault: str, sent: Sent) -> No
     play_steadily(scenario)
 
 
+def test_a_stopping_server_starts_no_round_for_another(sent: Sent) -> None:
+    async def scenario(world: World) -> None:
+        await at_home(world)
+        runner, reader, _ = world.nodes
+        await runner.ask(lambda cluster: cluster.node.reads.close())
+        delegate(reader, runner)
+        sent.clear()
+        reading = asyncio.ensure_future(snapshot(reader))
+        await asyncio.sleep(GRANT_TIMEOUT_S / 2)
+        assert sent == {(reader.name, "snapshot.ticket", runner.name): 1}
+        del reader.cluster.node.reads.rounds._delegator.choose
+        await reading
+
+    play_steadily(scenario)
+
+
 def test_a_distant_server_is_not_chosen_as_the_runner(sent: Sent) -> None:
     async def scenario(world: World) -> None:
         await at_home(world)
