@@ -318,8 +318,7 @@ class TwoPhaseCommit:
     async def _commit(
         self, home: GroupId, transactions: list[Transaction], deadline: float
     ) -> None:
-        """Commit the open ``transactions``. One that is older than a lock's holder waits
-        briefly."""
+        """Commit the open ``transactions``. One that is older than a lock's holder may wait."""
         while blocked := await self._commit_unblocked(home, transactions, deadline):
             transactions = await unblocked(blocked, deadline)
             for transaction in blocked:
@@ -369,10 +368,12 @@ class TwoPhaseCommit:
     def _commit_one(
         self, transaction: Transaction, replica: Replica, evaluation: Evaluation, draft: Draft
     ) -> None:
-        """Add the commit to ``draft``. If the transaction has failed, only evaluate its parts."""
+        """Add the commit to ``draft``. If the transaction has failed, look for an earlier error."""
         _require_undecided(transaction, evaluation)
         request, now = transaction.request, self._clock.now()
-        own = self._evaluate_own(transaction, evaluation, now) if transaction.own.parts else None
+        own = None
+        if transaction.own.parts and (transaction.open or request.indexed):
+            own = self._evaluate_own(transaction, evaluation, now)
         if not transaction.open:
             return
         commit = transaction.commit = transaction.commit or now
