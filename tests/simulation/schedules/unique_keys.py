@@ -12,7 +12,7 @@ from contextlib import suppress
 from cluster_core.common.ports import DATA
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, Digest, Partition, group_of
-from cluster_core.errors import AlreadyExists, Conflict, NotFound, RetryError
+from cluster_core.errors import AlreadyExists, Conflict, NotFound, OutcomeUnknown, RetryError
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeNode, NodeKey
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.indexes.unique import partition_of_key, unique_key
@@ -158,7 +158,7 @@ async def ask_by_a_dropped_index(world: World) -> None:
     with suppress(RetryError):  # a retryable error is acceptable
         found = await ask(deaf, query, consistency="eventual")
         assert found.rows, "a query does not find what is there"
-    with suppress(RetryError):
+    with suppress(RetryError, OutcomeUnknown):  # it may learn of the index just before its deadline
         try:
             await deaf.ask(lambda cluster: cluster.execute_operation(update, timeout_ms=500))
         except NotFound:
