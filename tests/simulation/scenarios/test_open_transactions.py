@@ -5,11 +5,20 @@ import asyncio
 import pytest
 
 from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.csv_input.files import CsvChunk, CsvFiles
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.replication.writer_queue import LEASE_S
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import open_transactions
-from tests.simulation.schedules.open_transactions import COPY, INCREMENT, READ, Session, prepared
-from tests.simulation.schedules.steps import hand_over, leading, read
+from tests.simulation.schedules.open_transactions import (
+    COPY,
+    INCREMENT,
+    READ,
+    Session,
+    prepared,
+    rolled_back,
+)
+from tests.simulation.schedules.steps import hand_over, leading, read, update
 
 pytestmark = pytest.mark.simulation
 
@@ -48,6 +57,60 @@ def test_a_random_result_of_the_first_statement_causes_no_conflict():
             assert await session.run(READ, x=x) == first
             await session.commit()
             assert [await read(world.nodes[1], x)] == first
+
+    play(1, scenario)
+
+
+async def execute(node, text, **given):
+    return (await node.ask(lambda cluster: cluster.execute_cypher(text, given))).rows
+
+
+@pytest.mark.parametrize("run", [rolled_back, execute])
+def test_speculation_does_not_create_an_index_twice(run):
+    text = """MATCH (x) WHERE elementId(x) = $x
+        CALL db.index.vector.createNodeIndex($name, $name, 'v', 2, 'cosine') RETURN x.n"""
+
+    async def scenario(world):
+        _, ((node, x), *_) = await prepared(world)
+        for name in "ab":
+            assert await run(node, text, x=cid_text(x), name=name) == [[0]]
+
+    play(1, scenario)
+
+
+def test_a_statement_that_waited_for_a_lock_does_not_create_an_index_twice():
+    text = """MATCH (x) WHERE elementId(x) = $x SET x.n = -1 WITH x
+        CALL db.index.vector.createNodeIndex('a', 'A', 'v', 2, 'cosine') RETURN x.n"""
+
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        session = Session(node)
+        await update(other, x, n=1)
+        await session.run("MATCH (x) WHERE elementId(x) = $x RETURN 1", x=x)
+        await update(other, x, n=2)
+        assert await session.run(text, x=x) == [[-1]]
+        await session.rollback()
+
+    play(1, scenario)
+
+
+def test_speculation_does_not_read_a_file_twice(monkeypatch):
+    text = """LOAD CSV FROM $url AS row
+        MATCH (x) WHERE elementId(x) = $x SET x.text = row[0] RETURN x.n"""
+    opened = []
+
+    async def read_file(self, url, format):
+        opened.append(url)
+        yield CsvChunk(url, 1, [["a"]], 2)
+
+    monkeypatch.setattr(CsvFiles, "read", read_file)
+
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        await rolled_back(node, text, x=x, url="file:///1")
+        await update(other, x, n=1)
+        assert await rolled_back(node, text, x=x, url="file:///2") == [[1]]
+        assert opened == ["file:///1", "file:///2"]
 
     play(1, scenario)
 

@@ -29,11 +29,14 @@ class History:
         self._statements: list[tuple[Statement, bytes]] = []
         self._size_bytes = 0
 
-    def keep(self, statement: Statement, result: CypherResult) -> bool:
-        """Add a statement. Return False if the history has become too large to replay."""
+    def keep(self, statement: Statement, result: CypherResult, store: SnapshotStore) -> bool:
+        """Add a statement that has run on ``store``. Return False if no replay is possible now.
+
+        That of a file could commit other content with the same result.
+        """
         if statement.program.access == "schema":
             return True
-        if (answer := encode_observed(result)) is None:
+        if not store.is_repeatable or (answer := encode_observed(result)) is None:
             return False
         self._size_bytes += len(
             encode_message([statement.text, dict(statement.parameters), answer])

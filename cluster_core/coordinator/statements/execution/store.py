@@ -107,7 +107,8 @@ class SnapshotStore:
         eager_constraints: bool = False,
     ) -> None:
         self.activity: Activity | None = None
-        self.has_read_files = False
+        self.is_repeatable = True
+        """False once the current statement has read a file or created an index."""
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
@@ -171,8 +172,13 @@ class SnapshotStore:
         return self._context.reads.steady_s()
 
     def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
-        self.has_read_files = True
+        self._begin_unrepeatable()
         return self._context.csv_files.read(url, format)
+
+    def _begin_unrepeatable(self) -> None:
+        """Precede a step that would have another outcome the second time. Raises ReadAgain."""
+        self.snapshot_reader.abandon_speculation()
+        self.is_repeatable = False
 
     # The column cache.
 
@@ -381,6 +387,7 @@ class SnapshotStore:
     async def create_index(self, index: Index) -> Index | None:
         if self.activity is None:
             raise InvalidRequest("the creation of an index cannot be replayed")
+        self._begin_unrepeatable()
         existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
         is_new = existing is None
         self._effects.constraints_added += is_new and index.is_constraint

@@ -172,8 +172,7 @@ class OpenTransaction:
                 self._locks.release()
         if isinstance(result.rest, SuspendedStatement):
             self._adopt(result.rest)
-        # With files, a replay could commit other content with the same result.
-        if self._history and (store.has_read_files or not self._history.keep(prepared, result)):
+        if self._history and not self._history.keep(prepared, result, store):
             self._history = None
         return replace(result, asked_session=self._session)
 
@@ -182,6 +181,7 @@ class OpenTransaction:
     ) -> tuple[CypherResult, SnapshotStore]:
         """Return the result, and the store that has it."""
         store.snapshot_reader.begin(self._step())
+        store.is_repeatable = True
         self._activity.begin_statement(statement)
         try:
             with self._admission.statement():
@@ -219,7 +219,7 @@ class OpenTransaction:
             store = await self._restart(store)
         result = await run_once(self._context, statement, store)
         for _ in range(RERUNS_MAX):
-            if self._history is None or store.has_read_files:
+            if self._history is None or not store.is_repeatable:
                 break
             if await self._locks.take(store, deadline, only_hot=not is_first):
                 break

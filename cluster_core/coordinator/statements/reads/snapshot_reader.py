@@ -168,6 +168,12 @@ class SnapshotReader:
         """Read a ``snapshot`` that may be stale, within narrower ``limits``."""
         self._speculation = snapshot, limits
 
+    def abandon_speculation(self) -> None:
+        """Raise ReadAgain in a speculative attempt, even if it has read nothing yet."""
+        if self._speculation is not None:
+            self.snapshot = self._speculation[0]
+            raise ReadAgain(self.timestamp)
+
     def end_speculation(self) -> None:
         """Treat the snapshot, if any, as an ordinary one, because its reads have been validated."""
         self._speculation = self._gather = None
