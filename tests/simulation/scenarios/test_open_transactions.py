@@ -115,6 +115,21 @@ def test_speculation_does_not_read_a_file_twice(monkeypatch):
     play(1, scenario)
 
 
+def test_a_transaction_whose_first_statement_changes_no_value_does_not_conflict():
+    text = "MATCH (x) WHERE elementId(x) = $x SET x.n = x.n RETURN x.n"
+
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        await rolled_back(node, text, x=x)
+        session = Session(node)
+        assert await session.run(text, x=x) == [[0]]
+        await update(other, x, n=1)
+        assert await session.run(READ, x=x) == [[0]]
+        await session.commit()
+
+    play(1, scenario)
+
+
 async def wait_of(world, node, x, then):
     """Return how long an increment waits if ``then`` happens 10 ms after it has started."""
     began, session = world.loop.time(), Session(node)

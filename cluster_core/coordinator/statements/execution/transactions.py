@@ -49,7 +49,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
 from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import commit_item
 from cluster_core.cypher.errors import NeedsImplicitTransaction
-from cluster_core.cypher.statements import CypherResult, Statement
+from cluster_core.cypher.statements import CypherResult, Effects, Statement
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     Conflict,
@@ -240,13 +240,13 @@ class OpenTransaction:
         """Run the statement on the closed snapshot. Return None unless its reads are current.
 
         A search would be validated in all partitions, which costs more than a strong snapshot. A
-        transaction without changes must not conflict, which it could in :meth:`_refresh`.
+        transaction without net changes must not conflict, which it could in :meth:`_refresh`.
         """
         reader, is_contended = store.snapshot_reader, False
         try:
             result = await run_once(self._context, statement, store)
             read_set = _read_set_of(store)
-            if store.changes.touched and not any(reads.sieves for _, reads in read_set):
+            if result.effects != Effects() and not any(reads.sieves for _, reads in read_set):
                 if reader.is_speculative:
                     await self._locks.validate(store, read_set, reader.deadline)
                     self._speculated = statement.text
