@@ -18,6 +18,7 @@ from tests.simulation.schedules.open_transactions import (
     prepared,
     rolled_back,
 )
+from tests.simulation.schedules.speculation import CLOSED_S
 from tests.simulation.schedules.steps import hand_over, leading, read, update
 
 pytestmark = pytest.mark.simulation
@@ -126,6 +127,25 @@ def test_a_transaction_whose_first_statement_changes_no_value_does_not_conflict(
         await update(other, x, n=1)
         assert await session.run(READ, x=x) == [[0]]
         await session.commit()
+
+    play(1, scenario)
+
+
+def test_a_commit_does_not_report_a_duplicate_that_was_deleted_before_the_transaction():
+    text = "UNWIND range(1, 4) AS i CREATE (:A)-[:R {key: $first + i}]->(:A)"
+    linked = f"MATCH (x) WHERE elementId(x) = $x {text}"
+
+    async def scenario(world):
+        _, ((node, x), (other, _), _) = await prepared(world)
+        await execute(node, "CREATE CONSTRAINT FOR ()-[r:R]-() REQUIRE r.key IS UNIQUE")
+        await execute(other, text, first=0)
+        await rolled_back(node, linked, x=x, first=10)
+        await asyncio.sleep(CLOSED_S)
+        await execute(other, "MATCH ()-[r:R]->() DELETE r")
+        session = Session(node)
+        await session.run(linked, x=x, first=0)
+        await session.commit()
+        assert await execute(node, "MATCH ()-[r:R]->() RETURN count(r)") == [[4]]
 
     play(1, scenario)
 

@@ -245,6 +245,9 @@ class OpenTransaction:
         reader, is_contended = store.snapshot_reader, False
         try:
             result = await run_once(self._context, statement, store)
+            # The commit reads this from the same snapshot, so it must be validated too.
+            if not self._eager_constraints:
+                await store.edge_uniqueness().check(store.changes.touched.values())
             read_set = _read_set_of(store)
             if result.effects != Effects() and not any(reads.sieves for _, reads in read_set):
                 if reader.is_speculative:
