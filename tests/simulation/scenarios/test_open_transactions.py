@@ -5,7 +5,9 @@ import asyncio
 import pytest
 
 from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.statements.execution.history import History
 from cluster_core.csv_input.files import CsvChunk, CsvFiles
+from cluster_core.cypher.errors import CypherError
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.replication.writer_queue import LEASE_S
 from tests.simulation.harness.world import play
@@ -146,6 +148,32 @@ def test_a_commit_does_not_report_a_duplicate_that_was_deleted_before_the_transa
         await session.run(linked, x=x, first=0)
         await session.commit()
         assert await execute(node, "MATCH ()-[r:R]->() RETURN count(r)") == [[4]]
+
+    play(1, scenario)
+
+
+def test_a_rollback_during_a_second_run_returns_its_memory(monkeypatch):
+    text = """MATCH (x) WHERE elementId(x) = $x SET x.n = x.n + 1
+        FOREACH (i IN range(1, 90) | CREATE ()) RETURN 1 / (x.n - 2)"""
+    replay, stores = History.replay, []
+
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        holder, session = Session(other), Session(node)
+
+        async def replay_and_roll_back(self, context, store):
+            stores.append(store)  # so that only closing it returns its memory
+            await replay(self, context, store)
+            await session.rollback()
+
+        await holder.run(INCREMENT, x=x)
+        monkeypatch.setattr(History, "replay", replay_and_roll_back)
+        running = asyncio.ensure_future(session.run(text, x=x))
+        await asyncio.sleep(0.05)
+        await holder.commit()
+        with pytest.raises(CypherError, match="zero"):
+            await running
+        assert stores[0].account._memory.used_bytes["transactions"] == 0
 
     play(1, scenario)
 

@@ -131,9 +131,11 @@ class OpenTransaction:
         reader = self._context.snapshot_reader(
             self._freshness, track_reads=not self._is_read_only, lasting=True
         )
-        return SnapshotStore(
+        store = SnapshotStore(
             self._context, reader, self._origin, eager_constraints=self._eager_constraints
         )
+        self._account = store.account  # a running statement uses it even after a rollback
+        return store
 
     @property
     def id(self) -> str:
@@ -168,7 +170,7 @@ class OpenTransaction:
             raise
         finally:
             if not self.is_open:  # the statement may have taken memory since the rollback
-                store.account.close()
+                self._account.close()
                 self._locks.release()
         if isinstance(result.rest, SuspendedStatement):
             self._adopt(result.rest)
