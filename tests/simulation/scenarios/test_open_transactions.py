@@ -152,6 +152,23 @@ def test_a_commit_does_not_report_a_duplicate_that_was_deleted_before_the_transa
     play(1, scenario)
 
 
+def test_a_deletion_does_not_conflict_with_an_update_from_before_the_transaction():
+    text = "MATCH (x)-[r:R]->() WHERE elementId(x) = $x DELETE r RETURN rand()"
+
+    async def scenario(world):
+        _, ((node, x), (other, _), _) = await prepared(world)
+        await execute(node, "MATCH (x) WHERE elementId(x) = $x CREATE (x)-[:R]->(x)", x=cid_text(x))
+        await rolled_back(node, text, x=x)
+        await asyncio.sleep(CLOSED_S)
+        await execute(other, "MATCH ()-[r:R]->() SET r.n = 1")
+        session = Session(node)
+        await session.run(text, x=x)
+        await session.commit()
+        assert await execute(node, "MATCH ()-[r:R]->() RETURN count(r)") == [[0]]
+
+    play(1, scenario)
+
+
 def test_a_rollback_during_a_second_run_returns_its_memory(monkeypatch):
     text = """MATCH (x) WHERE elementId(x) = $x SET x.n = x.n + 1
         FOREACH (i IN range(1, 90) | CREATE ()) RETURN 1 / (x.n - 2)"""

@@ -247,7 +247,8 @@ class OpenTransaction:
         reader, is_contended = store.snapshot_reader, False
         try:
             result = await run_once(self._context, statement, store)
-            # The commit reads this from the same snapshot, so it must be validated too.
+            # The commit reads these from the same snapshot, so they must be validated too.
+            await store.load(store.cids.unread_deletions())
             if not self._eager_constraints:
                 await store.edge_uniqueness().check(store.changes.touched.values())
             read_set = _read_set_of(store)
