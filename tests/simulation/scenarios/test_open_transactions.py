@@ -8,6 +8,7 @@ from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution.history import History
 from cluster_core.csv_input.files import CsvChunk, CsvFiles
 from cluster_core.cypher.errors import CypherError
+from cluster_core.errors import ConstraintViolated
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.replication.writer_queue import LEASE_S
 from tests.simulation.harness.world import play
@@ -148,6 +149,23 @@ def test_a_commit_does_not_report_a_duplicate_that_was_deleted_before_the_transa
         await session.run(linked, x=x, first=0)
         await session.commit()
         assert await execute(node, "MATCH ()-[r:R]->() RETURN count(r)") == [[4]]
+
+    play(1, scenario)
+
+
+def test_a_statement_reports_a_duplicate_of_a_key_that_has_just_changed_its_owner():
+    text = "CREATE (:A)-[:R {key: $key}]->(:A)"
+
+    async def scenario(world):
+        _, ((node, _), (other, _), _) = await prepared(world)
+        await execute(node, "CREATE CONSTRAINT FOR ()-[r:R]-() REQUIRE r.key IS UNIQUE")
+        await execute(other, text, key=1)
+        await execute(other, "MATCH (a:A) DETACH DELETE a")
+        await rolled_back(node, text, key=2)
+        await asyncio.sleep(CLOSED_S)
+        await execute(other, text, key=1)
+        with pytest.raises(ConstraintViolated):
+            await rolled_back(node, text, key=1)
 
     play(1, scenario)
 

@@ -88,7 +88,7 @@ class ReadTracker:
         self._enter(kind, [prefixes[home] + name[:ID_BYTES] for name, home in placed])
 
     def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
-        """Record lookups of keys that have no owner."""
+        """Record lookups of keys whose entries must not change."""
         count = self._partition_count
         prefixes = _prefixes(keys.UNIQUE, count)
         self._enter(VERTEX, [prefixes[partition_of_key(key, count)] + key for key in wanted])

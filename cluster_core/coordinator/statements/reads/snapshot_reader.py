@@ -365,12 +365,12 @@ class SnapshotReader:
         return cast("list[Vertex]", list(filter(None, vertices)))
 
     async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
-        """The owner of each unique key. The commit checks uniqueness, so unowned keys enter the
-        read set only on a snapshot that may be stale.
+        """The owner of each unique key. The commit checks uniqueness, so the keys enter the read
+        set only on a snapshot that may be stale.
         """
         found = await (await self._reading()).owners(wanted)
         if self.is_speculative and (tracker := self.read_tracker) is not None:
-            tracker.unique_keys(key for key, one in zip(wanted, found, strict=True) if one is None)
+            tracker.unique_keys(wanted)  # even owned ones: a stale owner is displaced unchanged
         return found
 
     # Entities.
