@@ -194,8 +194,9 @@ class Statement(NamedTuple):
 class CypherTransaction(Protocol):
     """An explicit transaction of several statements, with optimistic concurrency control.
 
-    Its statements see one snapshot and their own changes, and hold no locks before the commit. Any
-    error or a timeout ends it. Calls must not overlap, also with those of its streamed results.
+    Its statements see one snapshot and their own changes, and hold only brief advisory locks before
+    the commit. Any error or a timeout ends it. Calls must not overlap, also with those of its
+    streamed results.
     """
 
     @property

@@ -61,7 +61,7 @@ _COLUMNS: Final[_Columns] = {
         "changes": it.changes,
         "committedBatches": it.committed_batches,
     },
-    # Statements take no locks, and there is no page cache.
+    # Advisory locks are not reported, and there is no page cache.
     **_constant({}, "resourceInformation"),
     **_constant(Duration(), "waitTime"),
     "currentQueryWaitTime": lambda it: Duration() if it.statement else None,

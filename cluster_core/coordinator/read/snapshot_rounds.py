@@ -96,7 +96,7 @@ class Snapshot(NamedTuple):
     point: ReadPoint
     verified: asyncio.Future[bool] | None = None
     is_speculative: bool = False
-    """True if it may be stale. Only a commit that validates the reads may then be based on it."""
+    """True if it may be stale. What was read from it counts only once it is validated."""
 
 
 class _Reader(NamedTuple):

@@ -2,7 +2,8 @@
 
 Which entities a statement changes is known only once it has run. So it runs, takes their advisory
 locks (``replication/writer_queue.py``), and runs again on a new snapshot if one of them has been
-written since. The client sees only the last run, which no other queued writer can outdate.
+written since. The client sees only the last run, which no other queued writer can outdate while the
+leases last.
 """
 
 from __future__ import annotations
