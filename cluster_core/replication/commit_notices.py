@@ -8,7 +8,7 @@ their own only if a reader may be waiting:
 
 =============================================== ====================================================
 A read point was just sent to another server    at once
-The entry is below ``Replica.awaited_index``    within ``AWAITED_S``
+``Replica.awaited_index`` covers the entry      within ``AWAITED_S``
 Otherwise                                       never: the next tick's beat carries the index
 =============================================== ====================================================
 

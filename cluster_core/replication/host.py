@@ -10,7 +10,7 @@ This module enforces the ordering that safety requires:
 
 1. Entries and votes are in the engine before any message that could reveal them is sent.
 2. ``messages_after_persist`` of a :class:`~cluster_core.raft.Ready` are sent only after the sync
-   that covers them. So are all messages while the clock is ahead of its durable ceiling.
+   that covers them. So are its other messages while the clock is ahead of its durable ceiling.
 3. A client gets its response only after the entry is applied, which requires a durable majority.
 4. The first failed write or sync is final, and none of it is ever reported as persisted.
 """
