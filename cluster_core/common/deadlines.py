@@ -74,11 +74,13 @@ class Alarm:
 
     def set(self, deadline: float) -> None:
         if self._timer is None or deadline + EXPIRY_S < self._at:
-            self.cancel()
             loop = asyncio.get_running_loop()
-            delay_s = min(max(deadline - loop.time(), 0.0) + EXPIRY_S, _ALARM_S_MAX)
-            self._at = loop.time() + delay_s
-            self._timer = loop.call_later(delay_s, self._fire)
+            now = loop.time()
+            delay_s = min(max(deadline - now, 0.0) + EXPIRY_S, _ALARM_S_MAX)
+            if self._timer is None or now + delay_s < self._at:  # a past deadline postpones nothing
+                self.cancel()
+                self._at = now + delay_s
+                self._timer = loop.call_later(delay_s, self._fire)
 
     def cancel(self) -> None:
         if self._timer is not None:

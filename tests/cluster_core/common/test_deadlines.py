@@ -80,6 +80,18 @@ def test_an_alarm_rings_once_for_the_earliest_deadline() -> None:
     run(scenario())
 
 
+def test_deadlines_in_the_past_do_not_postpone_an_alarm() -> None:
+    async def scenario() -> None:
+        clock, rings = asyncio.get_running_loop().time, []
+        alarm, began = Alarm(lambda: rings.append(clock())), clock()
+        for _ in range(10):
+            alarm.set(began - 1)
+            await asyncio.sleep(0.6 * EXPIRY_S)
+        assert rings[:1] == [pytest.approx(began + EXPIRY_S)]
+
+    run(scenario())
+
+
 def test_each_future_expires_at_its_own_deadline_unless_it_is_done() -> None:
     async def scenario() -> None:
         loop, expiry = asyncio.get_running_loop(), Expiry(TimeoutError)
