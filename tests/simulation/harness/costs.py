@@ -2,8 +2,13 @@
 
 Clients send explicit transactions as Bolt would, each to a random server. Links have a steady
 latency, and syncs take no time. Counts are summed over all servers, include the work that follows
-the last response, and exclude what an idle cluster does in the same time. Unlike timings, they do
-not depend on the machine. To print them::
+the last response, and exclude what an idle cluster does in the same time.
+
+They describe the steady state, in which a home's next entry deletes its finished transaction
+records. So they leave out the entry with which the sweep deletes the last ones, a second after the
+load has ended. That is a cost for each partition, whatever the number of transactions.
+
+Unlike timings, the counts do not depend on the machine. To print them::
 
     python -m tests.simulation.harness.costs --only "update by key" --frames --calls
 """
@@ -49,8 +54,11 @@ COUNTED_METHODS: Final = {
 USERS: Final = 1_000
 """Each follows two others and owns one item."""
 
-_DRAIN_S: Final = 1.0
+_DRAIN_S: Final = 0.3
 """The least time after the last response in which deferred work is still counted."""
+
+_SWEEP_S: Final = 2.0
+"""A pause before each run, in which the sweep deletes the records of the previous one."""
 
 _IDLE_S: Final = 10.0
 """A multiple of the periods of the background work."""
@@ -341,6 +349,7 @@ async def _measure(
         return seconds
 
     async def means(name: str, concurrent: int, total: int, *, with_calls: bool) -> Counter[Any]:
+        await asyncio.sleep(_SWEEP_S)
         with meter.counting(with_calls=with_calls) as events:
             seconds = await drained(clients.run(WORKLOADS[name], concurrent, total))
         net = {key: value - idle[key] * seconds / _IDLE_S for key, value in events.items()}
