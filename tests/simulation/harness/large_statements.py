@@ -1,6 +1,6 @@
-"""Scales down the sizes at which statements commit as write sets and in segments.
+"""Scales down the sizes at which statements commit in segments.
 
-The simulator's statements change one to three entities, so they would all be sent as operations.
+The simulator's statements change one to three entities, so none of them would be segmented.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import pytest
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import wall_of
-from cluster_core.coordinator.statements.execution import retry, write_sets
+from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.deletion import Deletion
 from cluster_core.coordinator.write import paged_items
@@ -50,7 +50,6 @@ def low_thresholds() -> Iterator[None]:
         return needs_segments(item, limits) or wall_of(first.since) % 2 == 0
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(write_sets, "CHANGES_MIN", 2)
         patch.setattr(retry, "needs_segments", every_other)
         patch.setattr(Deletion, "__init__", with_small_hubs)
         patch.setattr(paged_items, "PAGE_BYTES", 300)

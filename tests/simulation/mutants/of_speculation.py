@@ -109,12 +109,14 @@ def validates_no_unique_keys(patch):
 
 
 def trusts_an_advisory_lock(patch):
-    """A transaction that has taken its locks commits without its read set."""
+    """A transaction that has taken its locks commits without validation."""
     commit = RetryLoop.commit
 
     async def unvalidated(self, store, item, keyed=None):
         if WriteLocks(self._context, 0)._changed(store):
             store.snapshot_reader.read_tracker.read_set = lambda *_: []
+            for _, write_set in item.write_sets if item else ():
+                write_set.unchanged.clear()
         return await commit(self, store, item, keyed)
 
     patch.setattr(RetryLoop, "commit", unvalidated)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.coordinator.statements.execution import retry, write_sets
+from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.write import paged_items
 from cluster_core.txn import read_validation
 from tests.simulation.harness.world import play
@@ -23,7 +23,6 @@ def small_pages(monkeypatch):
 
 @pytest.fixture
 def all_segmented(monkeypatch):
-    monkeypatch.setattr(write_sets, "CHANGES_MIN", 1)
     monkeypatch.setattr(retry, "needs_segments", lambda *_: True)
 
 

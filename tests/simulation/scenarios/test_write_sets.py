@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.coordinator.statements.execution import write_sets
 from tests.simulation.harness.world import play
 from tests.simulation.runs import run
 from tests.simulation.schedules import write_sets as schedules
@@ -17,7 +16,6 @@ def test_a_write_set_commits_only_while_its_assumptions_hold(name: str) -> None:
     play(1, getattr(schedules, name))
 
 
-def test_write_sets_are_strictly_serializable_under_faults(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(write_sets, "CHANGES_MIN", 1)
+def test_write_sets_are_strictly_serializable_under_faults() -> None:
     cypher_history = run(0, seconds=3, clients=0, bank_clients=0, cypher_clients=4).cypher_history
     assert len(cypher_history.happened) > 20

@@ -17,7 +17,6 @@ from cluster_core.catalog.index_progress import ASKED_MAX, IndexProgress
 from cluster_core.catalog.key_claims import KeyClaims
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
-from cluster_core.coordinator.statements.execution.write_sets import CHANGES_MIN
 from cluster_core.errors import AlreadyExists, KotobaError, RequestError
 from cluster_core.graph.requests.operations import DeleteNode, UpdateNode
 from cluster_core.txn.resolution import IntentResolver
@@ -53,7 +52,7 @@ PEOPLE = 12
 async def claim_released_keys(world: World) -> None:
     """Vertices give up their keys in every way between the read and the claim."""
     watch, node = Watch(world), world.nodes[0]
-    made = await _populate(world, PEOPLE + CHANGES_MIN)
+    made = await _populate(world, PEOPLE + 8)
     with held(KeyClaims, "send") as senders:
         await _declare_and_read(world, senders)
         await execute(node, DeleteNode(made[0]))

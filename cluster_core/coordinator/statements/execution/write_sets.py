@@ -1,18 +1,16 @@
-"""Commit of a batch as write sets (``write_set_builder.py``) instead of operations.
+"""Commit of a transaction as write sets (``write_set_builder.py``) instead of operations.
 
-Operations remain the general form. They are sent for small transactions, to older servers, and when
-a leader maintains other indexes than this server knows. They cannot be segmented, so a large
-transaction always commits as write sets.
+Operations remain the general form. They are sent to older servers, and when a leader maintains
+other indexes than this server knows. They cannot be segmented, so a large transaction always
+commits as write sets.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from msgspec.structs import replace
-
 from cluster_core.common.time_slice import TimeSlice, in_chunks
-from cluster_core.common.types import Partition, group_of, partition_of
+from cluster_core.common.types import Partition, group_of
 from cluster_core.common.versions import SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
@@ -21,19 +19,17 @@ from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.values import Relationship
 from cluster_core.errors import AlreadyExists, TooLarge
-from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_record
-from cluster_core.graph.requests.operations import CreateEdge, UpdateEdge, UpdateNode
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["as_operations", "as_write_sets", "commit_item"]
 
-CHANGES_MIN: Final = 8
-"""Smaller transactions are sent as operations: their cost is that of their log entries."""
+FORWARDED_CHANGES_MAX: Final = 7
+"""A larger transaction prefers a home that this server leads, so that its writes travel once."""
 ENTITIES_PER_TURN: Final = 500
 """Entities added between yields, at about 10 µs each."""
 BYTES_PER_ENTITY: Final = 512
@@ -45,8 +41,7 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
 
     Raises TooLarge, AlreadyExists or ConstraintViolated.
     """
-    version = context.router.cluster_version()
-    if len(store.changes.touched) >= CHANGES_MIN and version >= max(WRITE_SETS, SEGMENTS):
+    if context.router.cluster_version() >= max(WRITE_SETS, SEGMENTS):
         try:
             return await as_write_sets(context, store)
         except AlreadyExists:
@@ -55,14 +50,12 @@ async def commit_item(context: StatementContext, store: SnapshotStore) -> Transa
                 raise
             return item  # the leaders report it, unless they have a stored response
     item = await as_operations(store)
-    if not store.cids.is_large:
-        return item and replace(item, partition=_home_of(context, item.operations))
-    if version < SEGMENTS:
+    if store.cids.is_large:
         raise TooLarge(
             "This transaction is too large for older servers. Use CALL { … } IN TRANSACTIONS, or "
             f"upgrade all servers to reach cluster version {SEGMENTS}."
         )
-    return await as_write_sets(context, store)
+    return item
 
 
 async def as_operations(store: SnapshotStore) -> TransactionItem | None:
@@ -74,26 +67,16 @@ async def as_operations(store: SnapshotStore) -> TransactionItem | None:
 
 
 async def as_write_sets(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
-    """The item's home is a partition that this server leads, if possible."""
+    """The home is preferably that of an updated entity, which may be hot: it needs no intent."""
     if not (write_sets := await _build(context, store)):
         return None
     store.account.owns(write_sets)
-    updated = [partition for partition, write_set in write_sets if write_set.write_locks]
-    home = _prefer_led(context, updated + [partition for partition, _ in write_sets])
+    homes = [partition for partition, write_set in write_sets if write_set.write_locks]
+    if not homes or len(store.changes.touched) > FORWARDED_CHANGES_MAX:
+        homes += [partition for partition, _ in write_sets]
+    home = _prefer_led(context, homes)
     hubs = sorted(store.changes.deleted_hubs)
     return TransactionItem(home, [], answer=b"", write_sets=write_sets, hubs=hubs)
-
-
-def _home_of(context: StatementContext, operations: list[PlacedOperation]) -> Partition:
-    """Prefer the partition of an updated entity, which may be hot: the home needs no intent."""
-    updated, written = [], []
-    for placed in operations:
-        written.append(placed.partition)
-        if isinstance(placed.operation, CreateEdge):
-            written.append(partition_of(placed.operation.target, context.reads.partition_count))
-        elif isinstance(placed.operation, UpdateNode | UpdateEdge) and not placed.amends:
-            updated.append(placed.partition)
-    return _prefer_led(context, updated or written)
 
 
 def _prefer_led(context: StatementContext, partitions: list[Partition]) -> Partition:

@@ -88,7 +88,6 @@ async def test_write_sets_equal_the_evaluated_operations(seed, monkeypatch):
         compared.append((effects_of(context, packed.write_sets if packed else []), expected))
         return packed
 
-    monkeypatch.setattr(write_sets, "CHANGES_MIN", 1)
     monkeypatch.setattr(write_set_builder, "ENTITIES_MAX", 3)
     monkeypatch.setattr(retry, "commit_item", comparing)
     async with single_node(CONFIG) as cluster:
@@ -161,13 +160,16 @@ def loaded_edges(monkeypatch):
     return loaded
 
 
-@pytest.mark.parametrize(("count", "loads"), [(3, 3), (20, 0)])
-async def test_only_operations_need_the_records_of_deleted_edges(count, loads, loaded_edges):
+@pytest.mark.parametrize(("version", "count", "loads"), [(7, 3, 3), (8, 3, 0), (8, 20, 0)])
+async def test_only_operations_need_the_records_of_deleted_edges(
+    version, count, loads, loaded_edges, monkeypatch
+):
     async with single_node(CONFIG) as cluster:
         await cluster.execute_cypher(UNIQUE)
         await cluster.execute_cypher("CREATE INDEX FOR ()-[t:T]-() ON (t.v)")
         await cluster.execute_cypher("CALL db.awaitIndexes()")
         await cluster.execute_cypher(LINKED, {"count": count})
+        monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: version)
         deletion = "UNWIND range(1, $count) AS n MATCH (:A {n: n})-[t]->() DELETE t"
         result = await cluster.execute_cypher(deletion, {"count": count})
         assert (result.effects.relationships_deleted, len(loaded_edges)) == (count, loads)
