@@ -255,7 +255,7 @@ class Evaluation:
         """The undecided intent of ``transaction`` in this partition."""
         return self._intents.get(transaction)
 
-    def intents(self) -> Iterable[Intent]:
+    def intents(self) -> Collection[Intent]:
         """All undecided intents."""
         return self._intents.values()
 

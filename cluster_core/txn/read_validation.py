@@ -136,14 +136,16 @@ def _changed() -> Outdated:
 
 
 def _has_dropped_index(evaluation: Evaluation, read_set: ReadSet) -> bool:
-    read = {index_of(key[3:]) for key in read_set.entries if key[2:3] == keys.UNIQUE}
-    indexes = map(evaluation.definition, read)
-    return any(one is not None and one.state >= IndexState.DROPPING for one in indexes)
+    for index in {index_of(key[3:]) for key in read_set.entries if key[2:3] == keys.UNIQUE}:
+        definition = evaluation.definition(index)
+        if definition is not None and definition.state >= IndexState.DROPPING:
+            return True
+    return False
 
 
 def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
     found = evaluation.newest_each(read_set.entries)
-    return any(timestamp > read_set.since for timestamp, _ in found.values())
+    return bool(found) and max(found.values())[0] > read_set.since
 
 
 def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
@@ -191,6 +193,8 @@ def _has_newer_change(
 def _has_newer_in_flight(
     evaluation: Evaluation, footprint: ReadSetMatcher, every_version: bool
 ) -> bool:
+    if not evaluation.is_writing:
+        return False
     since = footprint.read_set.since
     if footprint.read_set.sieves and evaluation.hides_version(since):
         raise Conflict("the leader has not yet applied the data that was read")
@@ -217,10 +221,12 @@ def conflicting_writer(evaluation: Evaluation, read_set: ReadSet) -> Intent | No
     The writes of a large transaction are too many to decode, so they count as touching every
     predicate read.
     """
+    if not (intents := evaluation.intents()):
+        return None
     footprint = ReadSetMatcher(read_set)
     return _oldest(
         intent
-        for intent in evaluation.intents()
+        for intent in intents
         if (read_set.sieves and intent.writes and is_segment(intent.transaction))
         or _would_touch(evaluation, footprint, intent.writes, intent.detach)
     )

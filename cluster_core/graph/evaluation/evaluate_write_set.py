@@ -50,9 +50,10 @@ def evaluate_write_set(part: WriteSet, view: LeaderView) -> tuple[Writes, list[C
         _require_degrees(part, view)
     _require_free(part, view)
     _check_constraints(part, view)
-    writes, changes = _delete_edges(part, view)
+    writes, changes = _delete_edges(part, view) if part.deleted_edges else ([], [])
     writes += part.writes
-    writes += _change_keys(part, view)
+    if part.key_changes:
+        writes += _change_keys(part, view)
     return writes, changes + part.changes
 
 
@@ -79,7 +80,7 @@ def _require_degrees(part: WriteSet, view: LeaderView) -> None:
 
 
 def _require_free(part: WriteSet, view: LeaderView) -> None:
-    if view.newest_each(part.free):
+    if part.free and view.newest_each(part.free):
         raise NameTaken("another entity has this id; try another nonce")
 
 
