@@ -44,6 +44,7 @@ class Router:
         cluster_version: Callable[[], int],
     ) -> None:
         self.host = host
+        self.node_id: Final = host.node_id
         self.rpc = rpc
         self.tables = tables
         self.cluster_version = cluster_version
@@ -57,10 +58,6 @@ class Router:
         """The cached electorate of each group, with the table that it was derived from."""
         self._connecting_until = within(CONNECT_S)
         rpc.serve(_LEADER_OF, self._serve_leader_of)
-
-    @property
-    def node_id(self) -> NodeId:
-        return self.host.node_id
 
     def leading(self, group: GroupId) -> tuple[Replica, Evaluation]:
         """The local leader of ``group`` and its evaluation, for this turn. Raises NoLeader."""

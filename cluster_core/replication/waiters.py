@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Sequence
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, TypeVar
 
 __all__ = ["Waiters", "concurrently", "ignore_outcome"]
 
@@ -13,21 +13,19 @@ PRUNE_MIN: Final = 64
 _Told = TypeVar("_Told")
 
 
-class Waiters(Generic[_Told]):
+class Waiters(list[tuple[int, asyncio.Future[_Told]]]):
     """Futures that wait for one kind of event, each ``at`` a position in its sequence.
 
     A caller gives up by cancelling its future, which is pruned as others are added. So memory stays
     proportional to the live waiters, even in a group that has no quorum for an hour.
+
+    It is a list because every flush tests several for emptiness, which then takes no Python call.
     """
 
-    __slots__ = ("_bound", "_waiting")
+    __slots__ = ("_bound",)
 
     def __init__(self) -> None:
-        self._waiting: list[tuple[int, asyncio.Future[_Told]]] = []
         self._bound = PRUNE_MIN
-
-    def __len__(self) -> int:
-        return len(self._waiting)
 
     def wait(self, at: int = 0) -> asyncio.Future[_Told]:
         future: asyncio.Future[_Told] = asyncio.get_running_loop().create_future()
@@ -35,14 +33,14 @@ class Waiters(Generic[_Told]):
         return future
 
     def add(self, at: int, future: asyncio.Future[_Told]) -> None:
-        if len(self._waiting) >= self._bound:
-            self._waiting = [one for one in self._waiting if not one[1].done()]
-            self._bound = max(PRUNE_MIN, 2 * len(self._waiting))
-        self._waiting.append((at, future))
+        if len(self) >= self._bound:
+            self[:] = [one for one in self if not one[1].done()]
+            self._bound = max(PRUNE_MIN, 2 * len(self))
+        self.append((at, future))
 
     def tell(self, told: _Told, *, up_to: int = 0) -> None:
         """Resolve all futures at positions up to ``up_to`` with ``told``."""
-        waiting, self._waiting = self._waiting, []
+        waiting, self[:] = self[:], ()
         for one in waiting:
             at, future = one
             if future.done():
@@ -50,11 +48,11 @@ class Waiters(Generic[_Told]):
             if at <= up_to:
                 future.set_result(told)
             else:
-                self._waiting.append(one)
+                self.append(one)
 
     def fail(self, error: Exception) -> None:
         """Fail all futures with ``error``."""
-        waiting, self._waiting = self._waiting, []
+        waiting, self[:] = self[:], ()
         for _, future in waiting:
             if not future.done():
                 future.set_exception(error)

@@ -82,12 +82,12 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
         """Validate a read set from a peer. An error here surfaces as a decoding error."""
         if self.since >= keys.TIMESTAMP_MAX:
             raise ValueError("the snapshot timestamp is out of range")
-        if not all((key[2:3], len(key)) in _ENTRY_SHAPES for key in self.entries):
-            raise ValueError("an entry is neither an entity key nor a unique key")
-        if not all(
-            len(key) >= keys.ADJACENCY_PREFIX and key[2] in _ADJACENCY for key in self.lists
-        ):
-            raise ValueError("a list is not an adjacency prefix")
+        for key in self.entries:
+            if (key[2:3], len(key)) not in _ENTRY_SHAPES:
+                raise ValueError("an entry is neither an entity key nor a unique key")
+        for key in self.lists:
+            if len(key) < keys.ADJACENCY_PREFIX or key[2] not in _ADJACENCY:
+                raise ValueError("a list is not an adjacency prefix")
 
     @property
     def has_edge_predicate(self) -> bool:
