@@ -16,9 +16,9 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution import (
     batches,
+    history,
     retry,
     statements,
-    transactions,
 )
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.retry import RetryLoop
@@ -185,7 +185,7 @@ def logs_no_read_set(patch: pytest.MonkeyPatch) -> None:
 
 def commits_replays_with_other_results(patch: pytest.MonkeyPatch) -> None:
     """A replayed transaction commits even if its statements return different results."""
-    patch.setattr(transactions, "encode_observed", lambda result, read_at=0: b"")
+    patch.setattr(history, "encode_observed", lambda result, read_at=0: b"")
 
 
 def misplaces_idempotency_record(patch: pytest.MonkeyPatch) -> None:
