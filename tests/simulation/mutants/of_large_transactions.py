@@ -124,7 +124,7 @@ MUTANTS = [
         skips_validation_of_locked_lists,
         "locked lists are validated",
         commit_after_a_new_edge,
-        checker="transaction atomicity",
+        checker="read set stability",
     ),
     _seen_by(
         ignores_read_sets_of_segments,
@@ -139,7 +139,7 @@ MUTANTS = [
         releases_hubs_before_their_edges,
         "a hub stays locked until its edges are deleted",
         finish_without_the_coordinator,
-        checker="transaction atomicity",
+        checker="column coherence",
     ),
     _seen_by(detaches_only_one_hub, "all hubs lose their edges", finish_without_the_coordinator),
 ]
