@@ -573,13 +573,11 @@ class Raft:
             leadership.append_due
             or outbox.messages
             or outbox.after_persist
-            or log.has_unwritten
-            or log.has_unapplied
+            or log.has_work
             or leadership.heartbeat_due
             or outbox.reads
             or outbox.reads_lost
-            or outbox.hard_state_changed(self.term, self.vote)
-            or outbox.role_changed(self.role, self.leader, self.term)
+            or outbox.state_changed(self.term, self.vote, self.role, self.leader)
             or (leadership.reads.waiting and leadership.has_committed)
         )
 

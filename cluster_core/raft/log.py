@@ -289,6 +289,11 @@ class RaftLog:
     def has_unapplied(self) -> bool:
         return self._handed_committed < self.committed
 
+    @property
+    def has_work(self) -> bool:
+        """True if there are entries to write or to apply."""
+        return self._handed < self.last_index or self._handed_committed < self.committed
+
     def take_unwritten(self) -> tuple[Entry, ...]:
         """Take the entries to write. Each is returned once."""
         if self._handed == self.last_index:

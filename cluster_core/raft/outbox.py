@@ -154,6 +154,15 @@ class Outbox:
             or term != self._handed_term
         )
 
+    def state_changed(self, term: int, vote: ReplicaId, role: Role, leader: ReplicaId) -> bool:
+        """Both of the above in one call, since every Raft message leads here."""
+        return (
+            not term == self._handed_vote_term == self._handed_term
+            or vote != self._handed_vote
+            or role is not self._handed_role
+            or leader != self._handed_leader
+        )
+
     def take_ready(
         self,
         *,

@@ -35,18 +35,14 @@ class _Round(msgspec.Struct, frozen=True):
 class ReadRounds:
     """A leader's unconfirmed ReadIndex requests. The caller bounds their number."""
 
-    __slots__ = ("_rounds", "_waiting", "latest")
+    __slots__ = ("_rounds", "latest", "waiting")
 
     def __init__(self) -> None:
         self.latest = 0
         """The latest round number. Never reused, so responses from old terms are harmless."""
-        self._waiting: list[int] = []
+        self.waiting: list[int] = []
+        """The contexts of the reads that wait for a round to open."""
         self._rounds: deque[_Round] = deque()
-
-    @property
-    def waiting(self) -> bool:
-        """True if reads are waiting for a round to open."""
-        return bool(self._waiting)
 
     @property
     def unconfirmed(self) -> bool:
@@ -54,7 +50,7 @@ class ReadRounds:
         return bool(self._rounds)
 
     def add(self, context: int) -> None:
-        self._waiting.append(context)
+        self.waiting.append(context)
 
     def mark(self) -> int:
         """Take a new round number without reads, to recognize responses to later heartbeats."""
@@ -63,11 +59,11 @@ class ReadRounds:
 
     def open(self, index: int) -> int:
         """Open a round for all waiting reads at the commit ``index``, and return its number."""
-        assert self._waiting
+        assert self.waiting
         assert not self._rounds or self._rounds[-1].index <= index
         self.latest += 1
-        self._rounds.append(_Round(self.latest, index, self._waiting))
-        self._waiting = []
+        self._rounds.append(_Round(self.latest, index, self.waiting))
+        self.waiting = []
         return self.latest
 
     def confirm(self, number: int) -> list[ReadState]:
@@ -81,7 +77,7 @@ class ReadRounds:
     def abandon(self) -> list[int]:
         """Drop all unconfirmed reads on loss of leadership, and return their contexts."""
         contexts = [context for pending in self._rounds for context in pending.contexts]
-        contexts += self._waiting
+        contexts += self.waiting
         self._rounds.clear()
-        self._waiting = []
+        self.waiting = []
         return contexts

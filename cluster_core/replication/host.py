@@ -22,6 +22,7 @@ import logging
 import math
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
+from functools import cache, cached_property, partial
 from itertools import chain
 from statistics import median
 from types import TracebackType
@@ -724,8 +725,9 @@ class ReplicationHost:
         self._discard()
         self._on_storage_failed(error)
 
-    def _fatal(self, what: str) -> _Fatal:
-        return _Fatal(what, self._fail_in)
+    @cached_property
+    def _fatal(self) -> Callable[[str], _Fatal]:
+        return cache(partial(_Fatal, fail=self._fail_in))
 
     def _fail_in(self, what: str, error: BaseException) -> None:
         if isinstance(error, StorageFailed | StorageFull):

@@ -55,8 +55,7 @@ class MemoryBatch:
         self.changes.append((family, key, value, b""))
 
     def put_all(self, family: int, keys: list[bytes], values: list[bytes]) -> None:
-        for key, value in zip(keys, values, strict=True):
-            self.put(family, key, value)
+        self.changes += [(family, key, value, b"") for key, value in zip(keys, values, strict=True)]
 
     def delete(self, family: int, key: bytes) -> None:
         self.changes.append((family, key, None, b""))
@@ -106,9 +105,9 @@ class _Families:
         for family, key, value, end in batch.changes:
             pairs = self.maps[family]
             if value is not None:
-                self._remove(pairs, key)
+                old = pairs.get(key)
                 pairs[key] = value
-                self.size += len(key) + len(value)
+                self.size += len(value) + (len(key) if old is None else -len(old))
             elif end:
                 for old in list(pairs.irange(key, end, (True, False))):
                     self._remove(pairs, old)
@@ -207,7 +206,7 @@ class MemoryEngine:
         batch.written = True
         self._journal.append(batch)  # even if it fails: a failed write may be on disk
         self._written += 1
-        self._check_fault(sum(len(key) + len(value or b"") for _, key, value, _ in batch.changes))
+        self._check_fault(sum([len(key) + len(value or b"") for _, key, value, _ in batch.changes]))
         for scan in list(self._scans):  # the order is arbitrary and has no effect
             scan.freeze()
         self._families.apply(batch)
@@ -300,7 +299,8 @@ class MemoryEngine:
             raise StorageFailed(self._gone)
 
     def _check_writable(self) -> None:
-        self._check_open()
+        if self._gone is not None:
+            raise StorageFailed(self._gone)
         if self._state == "full":
             raise StorageFull("no space was left on the disk")
         if self._state == "failed":
