@@ -78,6 +78,8 @@ async def search_after_each_change(world: World) -> None:
         assert await searched(reader) == expected, f"an acknowledged write is not seen: {change}"
     for pause_s in (0, SAVED_S):
         await asyncio.sleep(pause_s)
+        await searched(reader)  # advances the index, so that its ended rows are due for release
+        await asyncio.sleep(pause_s)
         for timestamp, expected in past:
             assert await searched(reader, as_of=timestamp) == expected, "the past has changed"
 
