@@ -52,6 +52,8 @@ class BoltConnection(asyncio.Protocol):
     """asyncio protocol for one Bolt client: handshake, message queue, deadlines and keep-alives."""
 
     transport: Any
+    _may_linger = False
+    """True if the input of an authenticated client was refused."""
 
     def __init__(self, gateway: Gateway, connections: Connections, server: ServerRegistry) -> None:
         self._gateway = gateway
@@ -90,6 +92,13 @@ class BoltConnection(asyncio.Protocol):
     # Called by the HTTP server.
 
     def is_late(self, now: float) -> bool:
+        if (
+            self._may_linger
+            and self._task
+            and self._task.done()
+            and not self.transport.is_closing()
+        ):
+            return False  # _linger ends it
         session = self._handler and self._handler.session
         if not session or not session.is_authenticated:
             return now - self._since > HEAD_S_MAX
@@ -218,6 +227,7 @@ class BoltConnection(asyncio.Protocol):
                 self._claim.resize(unparsed + self._waiting_bytes)
         except KotobaError as error:
             self._refused = error.with_traceback(None)  # its frames hold the input
+            self._may_linger = is_authenticated
             self._chunks, unparsed = Chunks(), 0
             self._claim.close()
         wants_input = self._wants_input()
@@ -327,4 +337,12 @@ class BoltConnection(asyncio.Protocol):
             return
         if self.transport.can_write_eof():
             self.transport.write_eof()
-        self._loop.call_later(LINGER_S, self.transport.abort)
+        self._loop.call_later(LINGER_S, self._linger, self._received, self._loop.time())
+
+    def _linger(self, received: int, began: float) -> None:
+        """Close, unless the client is still sending a long message and so cannot read the error."""
+        is_sending = self._received - received > GREETING_BYTES_MAX
+        if is_sending and self._may_linger and self._loop.time() - began < HELD_S_MAX:
+            self._loop.call_later(HEAD_S_MAX, self._linger, self._received, began)
+        else:
+            self.transport.abort()

@@ -7,7 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -273,6 +273,33 @@ async def test_the_message_size_limit_is_lower_before_authentication(port: Port)
         INVALID,
         "END",
     ]
+
+
+async def test_a_client_may_finish_sending_a_refused_message(
+    port: Port, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A driver reads nothing until it has sent the whole message, however long that takes."""
+    checks = []
+    call_later = asyncio.get_running_loop().call_later
+
+    def note_checks(delay, callback, *arguments, **options):
+        if getattr(callback, "__name__", "") != "_linger":
+            return call_later(delay, callback, *arguments, **options)
+        return checks.append(partial(callback, *arguments))
+
+    client, message = await port.client("reader"), framed(run("x" * (6 << 20)))
+    (served,) = port.server.connections.pooled
+    monkeypatch.setattr(served, "_loop", Mock(wraps=served._loop, call_later=note_checks))
+    client.writer.write(message[: 5 << 20])
+    assert (await client.next())[0] == "FAILURE"
+    client.writer.write(message[5 << 20 :])
+    while not checks or served._received < len(message):
+        await idle(0.01)
+    await pass_time(port, HEAD_S_MAX + 1)
+    checks.pop()()
+    assert not served.transport.is_closing()
+    checks.pop()()
+    assert served.transport.is_closing()
 
 
 @pytest.mark.parametrize(("own", "told"), [("node1:7687", "node1:7687"), ("0.0.0.0:1", "db:2")])
