@@ -130,7 +130,7 @@ class Watch:
         """Return True if all replicas have caught up.
 
         In each group, all have applied the same, entire log. No replica is being replaced by a
-        snapshot, and no intent is unresolved.
+        snapshot, no intent is unresolved, and the lease of every advisory lock has ended.
         """
         if any(
             node.founded is not None and node.founded.host.is_renewing for node in self._world.nodes
@@ -139,7 +139,8 @@ class Watch:
         groups: dict[GroupId, set[int]] = {}
         for view in self._views():
             groups.setdefault(view.group, set()).update((view.applied, view.last_written))
-            if len(view.replica.intents):
+            evaluation = view.replica.evaluation
+            if len(view.replica.intents) or (evaluation and evaluation.writers.held):
                 return False
         return all(len(positions) == 1 for positions in groups.values())
 
