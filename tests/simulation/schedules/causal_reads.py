@@ -59,6 +59,7 @@ class DriverSession:
         async def work(cluster):
             transaction = cluster.begin_cypher(**isolation._asdict(), timeout_ms=1_000)
             results = [await transaction.run(text, parameters) for text in statements]
+            assert all(result.rows for result in results), "a read misses an existing node"
             return [result.rows[0][0] for result in results], await transaction.commit()
 
         values, timestamp = await node.ask(work)
