@@ -52,8 +52,8 @@ __all__ = [
 class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True):
     """The original response to a request: the results of its operations and their timestamp.
 
-    ``transaction`` names a staged transaction, which may still abort. ``refusal`` holds the fields
-    of an error response, and ``answer`` the response of a statement.
+    ``transaction`` names a transaction that an older server staged, which may still abort.
+    ``refusal`` holds the fields of an error response, and ``answer`` the response of a statement.
     """
 
     fingerprint: bytes
