@@ -372,6 +372,7 @@ async def promote_in_half_a_window(pair: Pair) -> None:
     for replica in replicas:
         del replica.require_room
     pair.cut()
+    await asyncio.sleep(0.5)  # the gap ends at the standby's clock, which may trail the primary's
     promoted, lost = await _promote(second), run.clients.acknowledged[-1]
     await come_to(second, "promoted")
     await run.require_promoted(promoted)
