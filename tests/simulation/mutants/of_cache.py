@@ -82,7 +82,8 @@ MUTANTS = [
         area=AREA,
         rule="a resolved intent invalidates the cache too",
         scenario=CHANGES,
-        checker="cache coherence",
+        checker="schedule",
+        message="tells other edges",
         within=3,
     ),
     Mutant(
@@ -90,7 +91,8 @@ MUTANTS = [
         area=AREA,
         rule="an edge write invalidates both adjacency lists",
         scenario=CHANGES,
-        checker="cache coherence",
+        checker="schedule",
+        message="tells other edges",
         within=3,
     ),
     Mutant(
