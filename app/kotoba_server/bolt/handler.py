@@ -309,7 +309,7 @@ class BoltHandler:
             if writes and self._isolation.read_only:
                 advice = "use a write transaction"
                 if self._isolation.consistency != "strong":
-                    advice += f", without read_your_writes as its {METADATA_KEY}"
+                    advice += f"; one with read_your_writes as its {METADATA_KEY} only reads"
                 raise WriteInReadMode(f"Writing in read access mode not allowed: {advice}")
             if self._transaction is not None:
                 self._commits = kind == "schema"
