@@ -277,3 +277,30 @@ def test_writers_of_two_vertices_in_either_order_neither_conflict_nor_deadlock()
         assert await read(world.nodes[0], a, b) == [24, 24]
 
     play(1, scenario)
+
+
+def test_workers_that_claim_the_first_job_of_a_queue_take_turns():
+    claim = "MATCH (j:Job {state: 'new'}) WITH j LIMIT 1 SET j.state = 'taken' RETURN j.n"
+
+    async def scenario(world):
+        await prepared(world)
+        jobs = "UNWIND range(1, 24) AS n CREATE (:Job {n: n, state: 'new'})"
+        await world.nodes[0].ask(lambda cluster: cluster.execute_cypher(jobs))
+        await asyncio.sleep(2 * LEASE_S)
+
+        async def work(node):
+            claimed = []
+            while rows := (await node.ask(lambda cluster: cluster.execute_cypher(claim))).rows:
+                claimed += rows[0]
+            return claimed
+
+        def entries():
+            groups = range(1, world.config.partition_count + 1)
+            return sum(leading(world, group)[1].applied for group in groups)
+
+        before = entries()
+        claimed = await asyncio.gather(*(work(node) for node in 2 * world.nodes))
+        assert sorted(n for some in claimed for n in some) == list(range(1, 25))
+        assert entries() - before <= 3 * 24, "claims were prepared and then aborted"
+
+    play(1, scenario)

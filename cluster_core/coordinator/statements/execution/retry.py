@@ -249,8 +249,14 @@ class RetryLoop:
         return None
 
     async def _queue(self, store: SnapshotStore) -> bool:
-        """Wait behind the other writers of hot entities. Return False if one has written."""
-        if await self._locks.take(store, self.deadline, only_hot=True):
+        """Wait behind the other writers of the changed entities. Return False if one has written.
+
+        A first attempt by key locks only hot ones. Concurrent searches often find the same entity,
+        such as the next job of a queue, however old it is.
+        """
+        tracker = store.snapshot_reader.read_tracker
+        is_contended = self._conflict is not None or (tracker is not None and tracker.has_searched)
+        if await self._locks.take(store, self.deadline, only_hot=not is_contended):
             return True
         self._conflict = conflict()
         return False

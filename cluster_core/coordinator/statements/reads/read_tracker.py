@@ -78,6 +78,10 @@ class ReadTracker:
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
         self._deferred: list[Callable[[], None]] = []
 
+    @property
+    def has_searched(self) -> bool:
+        return bool(self._predicates)
+
     def defer(self, record: Callable[[], None]) -> None:
         """Call ``record``, which records more reads, only if the read set is asked for."""
         self._deferred.append(record)
