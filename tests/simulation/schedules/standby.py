@@ -454,9 +454,9 @@ async def switch_while_behind(pair: Pair) -> None:
         pair.to_first.before = None
         await come_to(second, "open")
         await asyncio.sleep(1.0)
-    at = await caught_up(second, first)
-    await run.require_alike(at)
-    await run.clients.require_remembered(second, at)
+    newest = max(result.timestamp for *_, result in run.clients.acknowledged)
+    await run.clients.require_remembered(second, newest)
+    await run.require_alike(await caught_up(second, first))
 
 
 async def commit_across_a_switch(pair: Pair) -> None:
