@@ -70,7 +70,7 @@ def test_records_decode_to_the_same_values():
         chunks.feed(scalar_records(scalar_columns(rows), len(rows)))
         records = [unpacked(chunks.next(1 << 30)) for _ in rows]
         assert repr([tuple(record) for record in records]) == repr([(0x71, [row]) for row in rows])
-        assert not chunks
+        assert not chunks.size
 
 
 def test_a_chunk_is_bounded_in_values_and_in_text():
