@@ -162,7 +162,6 @@ SERVER_CODE = (
 AWAITED_BY_THEIR_CREATOR = {
     "app/kotoba_server/gateway/routes/events.py": 1,
     "app/kotoba_server/gateway/access/websockets.py": 1,
-    "app/kotoba_server/peers/duplex.py": 1,
     "cluster_core/jobs/archive/verify.py": 1,
     "cluster_core/jobs/backup/runner.py": 1,
     "cluster_core/jobs/ingest/driver.py": 1,
