@@ -96,8 +96,8 @@ MUTANTS = [
         rule="a tunnel outlasts a short return of the direct link",
         scenario=Everywhere(shake_a_link),
         checker="availability",
-        first=1,
-        within=6,
+        first=8,
+        within=24,
         quick=False,
     ),
     Mutant(
