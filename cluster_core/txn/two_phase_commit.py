@@ -16,7 +16,7 @@ intents are applied, the coordinator fixes the commit timestamp C and runs the r
 
 - A conflicting write that the round does not see is above C, under any leader.
 - The transaction takes effect when the round begins. All its reads are current then, and all its
-  writes are locked, so whoever reads them later waits for the outcome.
+  writes are locked, so a later reader of them waits for the outcome.
 - Of two such transactions that conflict, at least one sees the intents of the other.
 - C is no longer the newest timestamp when the home commits. Its intent keeps snapshots, closed
   timestamps and garbage collection from passing C, as in any participant.

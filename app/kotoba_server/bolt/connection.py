@@ -76,7 +76,7 @@ class BoltConnection(asyncio.Protocol):
         self._task: asyncio.Task[None] | None = None
         """Answers all messages. A stopping server waits for it while it is in ``server.tasks``."""
         self._input: asyncio.Future[None] | None = None
-        """What the task awaits while no message is queued."""
+        """Wakes the task when a message is queued."""
         self._is_answering = False
         self._writable = asyncio.Event()
         self._writable.set()

@@ -28,7 +28,7 @@ after about the same time."""
 
 
 class Isolation(NamedTuple):
-    """What a transaction may do and must see, in the terms of the database's API."""
+    """The access mode and read consistency of a transaction, as the database's API takes them."""
 
     read_only: bool = False
     session: Timestamp | None = None
