@@ -99,7 +99,7 @@ def cut(network, *ways):
 def routing_table(cluster, name):
     with neo4j.GraphDatabase.driver(f"neo4j://{cluster.nodes[name].bolt_address}") as driver:
         driver.verify_connectivity()
-        return {address.host for address in driver._pool.routing_tables["neo4j"].readers}
+        return {address.host for address in driver._pool.routing_tables[None].readers}
 
 
 def test_a_broken_link_is_relayed_and_reported(network, cluster):
@@ -133,6 +133,19 @@ def test_the_failure_of_the_server_in_the_url_is_survived(cluster, fault, repair
             wait_for_reads()
         finally:
             getattr(cluster, repair)("node1")
+
+
+@pytest.mark.parametrize("database", [None, "neo4j"])
+def test_an_expired_routing_table_is_refreshed_without_the_server_in_the_url(cluster, database):
+    with neo4j.GraphDatabase.driver(f"neo4j://{cluster.nodes['node1'].bolt_address}") as driver:
+        driver.execute_query(COUNT, database_=database)
+        try:
+            cluster.kill("node1")
+            for table in driver._pool.routing_tables.values():
+                table.last_updated_time -= table.ttl
+            assert driver.execute_query(COUNT, database_=database).records[0]["count"] == 50
+        finally:
+            cluster.start("node1")
 
 
 def test_a_rolling_restart_goes_unnoticed(cluster):

@@ -115,6 +115,7 @@ class BoltHandler:
         self._transaction: CypherTransaction | None = None
         self._isolation = Isolation()
         self._default_filter = self._filter = NotificationFilter()
+        self._driver = ""
         """The notification filters of the connection and of the current transaction."""
         self._commits = False
         """True if the current message may already have committed something."""
@@ -216,6 +217,7 @@ class BoltHandler:
         if not self.session.has_logon:
             self._log_on(asked.credentials)
         self._default_filter = NotificationFilter().overridden(asked)
+        self._driver = asked.driver
         metadata = greeting(self._connection_id)
         if self.session.version < _WITH_ELEMENT_IDS:
             if "utc" in (asked.patch_bolt or ()):
@@ -415,6 +417,7 @@ class BoltHandler:
             options.db and options.db.lower(),
             await self._database.ready_bolt_addresses(),
             route.context.get("address"),
+            self._driver,
         )
 
     def _apply_options(self, options: Options) -> None:

@@ -66,10 +66,21 @@ class NotificationOptions(msgspec.Struct, frozen=True):
 class Greeting(NotificationOptions, frozen=True):
     """Options of a connection."""
 
+    user_agent: Any = None
+    """The application may replace it. By default it starts with the driver's name."""
+    bolt_agent: Any = None
+    """From 5.3 on, a map whose ``product`` is the driver's name and version."""
     credentials: str | None = None
     """Used up to 5.0. Later versions authenticate with LOGON."""
     patch_bolt: list[str] | None = None
     """The changes to 4.4 that the client understands."""
+
+    @property
+    def driver(self) -> str:
+        """The name of the driver, such as ``neo4j-python``, or an empty string."""
+        agent = self.bolt_agent
+        product = agent.get("product") if isinstance(agent, dict) else self.user_agent
+        return product.partition("/")[0] if isinstance(product, str) else ""
 
 
 class Options(NotificationOptions, frozen=True):

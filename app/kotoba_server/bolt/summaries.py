@@ -42,8 +42,14 @@ ROUTING_TTL_S: Final = 10
 """Drivers refresh the routing table after this time, and so discover new or restarted servers."""
 
 HOME_ROUTING_TTL_S: Final = 300
-"""The same for a request that names no database; Neo4j's default. A driver refreshes that table
-only from the address in its URL, so the table must outlast a failure of that server.
+"""The same for a request that names no database; Neo4j's default. A driver that is told the name of
+its home database resolves it again only at the address in its URL, so the table must outlast a
+failure of that server.
+"""
+
+_KEEP_UNNAMED_TABLES: Final = ("neo4j-python", "neo4j-javascript")
+"""These drivers keep a table without a name, and refresh it from any of its routers. So they are
+not told the name of the home database, and survive the loss of the server in their URL.
 """
 
 _BOOKMARK: Final = "kotoba:"
@@ -61,14 +67,15 @@ def greeting(connection_id: str) -> dict[str, Any]:
 
 
 def routing_table(
-    database: str | None, advertised: Sequence[str], dialled: object
+    database: str | None, advertised: Sequence[str], dialled: object, driver: str
 ) -> dict[str, Any]:
     """Build the response to ROUTE. If only wildcard addresses are known, use ``dialled``."""
     is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in advertised)
     addresses = [dialled] if is_nameless and isinstance(dialled, str) else advertised
     servers = [{"role": role, "addresses": addresses} for role in ("ROUTE", "READ", "WRITE")]
     ttl = ROUTING_TTL_S if database else HOME_ROUTING_TTL_S
-    return {"rt": {"ttl": ttl, "db": database or DATABASE, "servers": servers}}
+    home = None if driver in _KEEP_UNNAMED_TABLES else DATABASE
+    return {"rt": {"ttl": ttl, "db": database or home, "servers": servers}}
 
 
 def bookmark_of(session: Timestamp) -> str:

@@ -479,6 +479,22 @@ async def test_the_routing_table_names_the_requested_database(port, name):
     assert (await wire.next())[1]["rt"]["db"] == name
 
 
+@pytest.mark.parametrize(
+    ("agents", "home"),
+    [
+        ({"user_agent": "shop/1", "bolt_agent": {"product": "neo4j-python/6.0.0"}}, None),
+        ({"user_agent": "neo4j-javascript/4.4.11"}, None),
+        ({"user_agent": "shop/1", "bolt_agent": {"product": "neo4j-java/5.28.0"}}, "neo4j"),
+        ({"user_agent": 7, "bolt_agent": []}, "neo4j"),
+    ],
+)
+async def test_the_home_database_is_named_only_to_drivers_that_need_the_name(port, agents, home):
+    wire = await port.stranger()
+    assert await wire.ask((HELLO, agents), greeting("reader")[1]) == [OK, OK]
+    wire.say((ROUTE, {}, [], {}))
+    assert (await wire.next())[1]["rt"]["db"] == home
+
+
 @pytest.mark.parametrize(("minor", "has_statuses"), [(4, False), (6, True)])
 async def test_statuses_are_sent_from_version_5_6(port, minor, has_statuses):
     wire = await port.stranger(minor)
