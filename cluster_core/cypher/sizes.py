@@ -21,6 +21,7 @@ from cluster_core.graph.model.float_lists import is_float_list
 
 __all__ = [
     "DEPTH_MAX",
+    "INNER_BYTES",
     "ITEM_BYTES",
     "bounded",
     "character_bytes",
@@ -34,7 +35,7 @@ __all__ = [
 
 ITEM_BYTES: Final = 32
 """The weight of each item of a list or map. A string also counts its bytes in memory."""
-_INNER_BYTES: Final = 96
+INNER_BYTES: Final = 96
 """The extra weight of a nested list or map, which takes as long to process as three items."""
 _bytes_max: Final = ContextVar("value_bytes_max", default=LimitConfig().cypher_value_bytes_max)
 """The limit of the running statement. Functions and operators receive only their operands."""
@@ -151,7 +152,7 @@ def weight(value: Datum) -> int:
         if kinds.isdisjoint(_NESTING):
             return total
         level = [each for each in items if type(each) in _NESTING]
-        total += _INNER_BYTES * len(level)
+        total += INNER_BYTES * len(level)
     detail = f"lists and maps may be nested at most {DEPTH_MAX} deep: flatten the value"
     raise TooLarge(detail, limit=DEPTH_MAX)
 

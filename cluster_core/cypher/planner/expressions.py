@@ -36,7 +36,7 @@ _STRUCTURAL: Final = (
     expressions.Connective,
     expressions.Case,
 )
-_NULL: Final = vectorized.Operation([], None, Plain(lambda row, run: None), is_random=False)
+_NULL: Final = vectorized.Operation([], (), Plain(lambda row, run: None), is_random=False)
 
 
 def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
@@ -153,7 +153,7 @@ def _on_columns(expression: Expression, parts: dict[int, Evaluator]) -> Evaluato
     places = {part: place for place, part in enumerate(parts)}
     closure = closure_of(expression, lambda part: reader_of(places[id(part)]))
     by_value = Plain(closure, _size(expression), _makes(expression))
-    common = list(parts.values()), _kernel_of(expression), by_value, _is_random(expression)
+    common = list(parts.values()), _kernels_of(expression), by_value, _is_random(expression)
     if isinstance(expression, expressions.Property):
         return vectorized.PropertyRead(*common, expression.key)
     if isinstance(expression, expressions.HasLabels):
@@ -172,21 +172,23 @@ def _argument(expression: Expression, evaluator: Evaluator) -> Argument:
     return Argument(evaluator)
 
 
-def _kernel_of(expression: Expression) -> kernels.Kernel | None:
+def _kernels_of(expression: Expression) -> kernels.Kernels:
     match expression:
-        case expressions.Binary(operator):
-            return kernels.BINARY.get(operator)
-        case expressions.Unary(operator):
-            return kernels.UNARY.get(operator)
-        case expressions.Call(name):
-            return kernels.FUNCTIONS.get(name)
-    return None
+        case expressions.Unary("-" | "+" as sign):
+            return kernels.named(f"unary {sign}")
+        case expressions.Binary(name) | expressions.Unary(name) | expressions.Call(name):
+            return kernels.named(name)
+        case expressions.Property():
+            return kernels.named(".")
+        case expressions.Subscript():
+            return kernels.named("[]")
+    return ()
 
 
 def _has_kernel(expression: Expression) -> bool:
     if isinstance(expression, expressions.Call) and expression.name in ("coalesce", *BY_FUNCTION):
         return True
-    return isinstance(expression, _STRUCTURAL) or _kernel_of(expression) is not None
+    return isinstance(expression, _STRUCTURAL) or bool(_kernels_of(expression))
 
 
 def _is_random(expression: Expression) -> bool:

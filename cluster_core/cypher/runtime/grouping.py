@@ -18,13 +18,13 @@ from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, compute, hash
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
 from cluster_core.cypher.runtime.vectors import (
-    REPEATED_ROWS_MIN,
     Coded,
     Numbers,
     Repeated,
     Scalar,
     Vector,
 )
+from cluster_core.cypher.runtime.vectors.flat import REPEATED_ROWS_MIN
 from cluster_core.graph.model.values import INT_MIN
 
 __all__ = ["DenseIds", "Grouper", "repeats_in"]

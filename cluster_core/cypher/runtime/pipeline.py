@@ -38,13 +38,7 @@ from cluster_core.cypher.runtime.context import (
     emptying,
     row_bytes,
 )
-from cluster_core.cypher.runtime.vectors import (
-    Numbers,
-    RelationshipLists,
-    Scalar,
-    Vector,
-    objects_in,
-)
+from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Vector
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 
@@ -55,8 +49,6 @@ _STEP_WORK: Final = 3
 _VECTOR_ROWS_PER_WORK: Final = 50
 _VECTOR_ROW_BYTES: Final = 16
 """The memory that an operator needs per row of a column batch: about an index and one value."""
-_VECTOR_VALUE_BYTES: Final = 9
-"""An array element or a reference, and a null flag."""
 _SMALL: Final = frozenset((type(None), bool, int, float))
 _ELEMENTS: Final = frozenset((Node, Relationship))
 FREED_AT_ONCE_BYTES: Final = 8 << 20
@@ -153,6 +145,8 @@ class BlockingStage(Stage):
 
     There is a set for each range of addresses, because a large set takes long to grow.
     """
+    _children: weakref.WeakSet[Vector] | None = None
+    """The child vectors already counted, since many batches may share one."""
 
     async def feed(self, rows: Rows) -> Batches:
         await self.count(rows)
@@ -189,12 +183,16 @@ class BlockingStage(Stage):
 
     async def count_vectors(self, vectors: list[Vector], rows: int) -> None:
         """Like :meth:`count`, for columns of ``rows`` values each."""
-        width = 0
-        for vector in vectors:
-            if type(vector) is not Scalar:
-                width += vector.numbers.shape[1] if type(vector) is RelationshipLists else 1
-        self.keep(_VECTOR_VALUE_BYTES * width * rows)
-        for objects in filter(None, map(objects_in, vectors)):
+        held = list(vectors)
+        for vector in held:  # visits the appended children too
+            for child in vector.children():
+                if self._children is None:
+                    self._children = weakref.WeakSet()
+                if child not in self._children:
+                    self._children.add(child)
+                    held.append(child)
+        self.keep(sum(vector.size_bytes for vector in held))
+        for objects in filter(None, (vector.objects() for vector in held)):
             for values in batched(objects):
                 if _SMALL.issuperset(map(type, values)):
                     self.keep(ITEM_BYTES * len(values))
@@ -244,6 +242,7 @@ class BlockingStage(Stage):
     def release(self) -> None:
         super().release()
         self._counted.clear()
+        self._children = None
 
     def freeing(self) -> Iterator[None]:
         yield from emptying(self.rows, 10 * BATCH)

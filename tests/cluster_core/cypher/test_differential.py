@@ -16,9 +16,10 @@ from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.runtime import grouping, vectors
+from cluster_core.cypher.runtime import grouping
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.operators import accumulators
+from cluster_core.cypher.runtime.vectors import flat
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.cluster_core.cypher.brute_force import (
     LABELS,
@@ -123,7 +124,7 @@ async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch)
         monkeypatch.setattr(builder, "TAIL_ROWS_MIN", 40)
         monkeypatch.setattr(adjacency, "_FILTERED_MIN", 1)
         monkeypatch.setattr(accumulators, "RUN_ROWS_MIN", 1)
-        for module in (vectors, grouping):
+        for module in (flat, grouping):
             monkeypatch.setattr(module, "REPEATED_ROWS_MIN", 2)
     if mode == MODES[3]:
         monkeypatch.setattr(evaluators, "KERNEL_ROWS_MIN", 1)

@@ -10,11 +10,13 @@ import pytest
 
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
-from cluster_core.cypher.runtime.expressions import closures, kernels
+from cluster_core.cypher.runtime.expressions import closures
+from cluster_core.cypher.runtime.expressions.kernels import numbers, predicates
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
+KERNELS = numbers.TABLE | predicates.TABLE
 BIG = 1 << 53
 VALUES = [
     *(0, 1, -1, 7, -7, 2, -2, BIG, BIG + 1, -BIG - 1, 1 << 32, 1 << 62, INT_MAX, INT_MIN),
@@ -56,7 +58,7 @@ def require_same(vector, scalar, *arguments):
 
 @pytest.mark.parametrize("symbol", ["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%"])
 def test_a_binary_kernel_is_exact_or_declines(symbol):
-    kernel, scalar, computed = kernels.BINARY[symbol], closures._BINARY[symbol], 0
+    kernel, scalar, computed = KERNELS[symbol], closures._BINARY[symbol], 0
     for left, right in product(VALUES, repeat=2):
         forms = [(with_a_null(left), Scalar(right, 2)), (Scalar(left, 2), with_a_null(right))]
         for operands in (*forms, (with_a_null(left), with_a_null(right))):
@@ -68,7 +70,7 @@ def test_a_binary_kernel_is_exact_or_declines(symbol):
     "name", ["-", "abs", "sqrt", "floor", "ceil", "round", "tofloat", "tointeger"]
 )
 def test_a_unary_kernel_is_exact_or_declines(name):
-    kernel = (kernels.UNARY | kernels.FUNCTIONS)[name]
+    kernel = KERNELS["unary -" if name == "-" else name]
     scalar = FUNCTIONS[name].call if name in FUNCTIONS else closures._UNARY[name]
     assert sum(require_same(kernel(with_a_null(it)), scalar, it) for it in VALUES) > 10
 

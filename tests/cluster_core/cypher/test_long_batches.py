@@ -16,7 +16,7 @@ from cluster_core.cypher.runtime.cached import var_length
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.operators import aggregation
 from cluster_core.cypher.runtime.operators.accumulators import state_of
-from cluster_core.cypher.runtime.vectors import RelationshipLists
+from cluster_core.cypher.runtime.vectors import Lists
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -108,8 +108,8 @@ async def test_a_sort_accounts_for_computed_strings(node):
 
 
 async def test_a_sort_makes_no_objects_for_the_trails_that_it_holds(node, monkeypatch):
-    made, values = [], RelationshipLists.values
-    monkeypatch.setattr(RelationshipLists, "values", lambda it: made.append(len(it)) or values(it))
+    made, values = [], Lists.values
+    monkeypatch.setattr(Lists, "values", lambda it: made.append(len(it)) or values(it))
     rows = await rows_of(
         node,
         """MATCH (a:N)-[r:TO*1..2]-(b) WITH r ORDER BY size(r) SKIP 99

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.arrays import EMPTY, Array, spread
 from cluster_core.columns.traversal import SIDES, Hops, Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
@@ -16,9 +16,9 @@ from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.operators.hops import HopSpec, key_of, refuse_unless_null
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.vectors import (
+    Lists,
     Nodes,
     Numbers,
-    RelationshipLists,
     Relationships,
     Scalar,
     Vector,
@@ -56,8 +56,9 @@ def is_untraversed(
     for other in map(batch.column, slots):
         if type(other) is Relationships:
             mask &= other.codes != edges
-        elif type(other) is RelationshipLists:
-            mask &= (other.numbers != edges[:, None]).all(axis=1)
+        elif type(other) is Lists and type(other.items) is Relationships:
+            owners, places = spread(other.starts, other.sizes)
+            mask[owners[other.items.codes.take(places) == edges.take(owners)]] = False
         else:
             pairs = zip(Relationships(edges, view).values(), other.values(), strict=True)
             mask &= [
@@ -150,7 +151,7 @@ class CachedDegree(HopStage):
         if not len(rows):
             return
         others = list(map(rows.column, self.way.others))
-        if not all(type(it) in (Relationships, RelationshipLists) for it in others):
+        if not all(type(it.items if type(it) is Lists else it) is Relationships for it in others):
             counts = await self._listed(rows, nears, traversal)
         else:
             counts = await self._counts(nears, traversal)
@@ -209,8 +210,10 @@ class CachedDegree(HopStage):
 
 def _edge_columns(vectors: list[Vector]) -> Iterator[Array]:
     for vector in vectors:
-        if isinstance(vector, RelationshipLists):
-            yield from vector.numbers.T  # padding is edge 0, which has no ends
+        if type(vector) is Lists and type(vector.items) is Relationships:
+            for position in range(vector.sizes.max()):
+                edges = vector.items.codes.take(vector.starts + position, mode="clip")
+                yield np.where(position < vector.sizes, edges, 0)  # edge 0 has no ends
         elif isinstance(vector, Relationships):
             yield vector.codes
 

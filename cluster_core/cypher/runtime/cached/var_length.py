@@ -21,7 +21,7 @@ from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.paths.reach import shortest_cycle
 from cluster_core.cypher.runtime.pipeline import Batches
-from cluster_core.cypher.runtime.vectors import Nodes, Numbers, RelationshipLists, Relationships
+from cluster_core.cypher.runtime.vectors import Lists, Nodes, Numbers, Relationships
 
 __all__ = ["CachedReach", "CachedTrails"]
 
@@ -79,7 +79,7 @@ class CachedTrails(HopStage):
 
     def _size_of(self, output: Batch) -> int:
         lists = None if self.way.slot is None else output.column(self.way.slot)
-        return max(len(output), lists.numbers.size if type(lists) is RelationshipLists else 0)
+        return max(len(output), int(lists.sizes.sum()) if type(lists) is Lists else 0)
 
     async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
         way = self.way
@@ -128,7 +128,8 @@ class CachedTrails(HopStage):
         view, way, output = self.run.graph, self.way, rows.take(trails.owners)
         if way.slot is not None:
             edges = trails.edges[:, ::-1] if way.backwards else trails.edges
-            output.set(way.slot, RelationshipLists(edges, view))
+            sizes = np.full(len(edges), edges.shape[1])
+            output.set(way.slot, Lists.of(Relationships(edges.ravel(), view), sizes))
         if way.closes:
             return output.where(self.numbers(output, way.far) == trails.ends)
         output.set(way.far, Nodes(trails.ends, view))

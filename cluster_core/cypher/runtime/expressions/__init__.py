@@ -1,5 +1,5 @@
 """Expression evaluation.
 
-An expression runs as array kernels (``vectorized.py``, ``kernels.py``) where the types of its
+An expression runs as array kernels (``vectorized.py``, ``kernels/``) where the types of its
 vectors allow it, and otherwise as a closure (``evaluators.py``, ``closures.py``).
 """

@@ -18,7 +18,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator, Plain
-from cluster_core.cypher.runtime.expressions.kernels import Kernel
+from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied
 from cluster_core.cypher.runtime.grouping import repeats_in
 from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.runtime.vectors import (
@@ -82,7 +82,7 @@ class Operation(BatchEvaluator):
     """
 
     operands: list[Evaluator]
-    kernel: Kernel | None
+    kernels: Kernels
     by_value: Plain
     """The same operation as a closure, whose row holds the operands."""
     is_random: bool
@@ -114,7 +114,7 @@ class Operation(BatchEvaluator):
         return Objects(values)
 
     async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
-        return None if self.kernel is None else self.kernel(*operands)
+        return await applied(run, self.kernels, operands)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ class PropertyRead(Operation):
         (subject,) = operands
         if not isinstance(subject, Entities):
             if (elements := await _loaded(run, subject, {Node, Relationship})) is None:
-                return None
+                return await applied(run, self.kernels, [subject, Scalar(self.name, len(subject))])
             name = self.name
             return _typed_values([it.properties.get(name) for it in elements])
         gathered = await subject.view.gather(subject.table, subject.rows(), self.name)

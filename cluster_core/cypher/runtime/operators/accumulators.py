@@ -20,7 +20,7 @@ from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Aggregate
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
-from cluster_core.cypher.runtime.expressions.kernels import EXACT_MAX, magnitude
+from cluster_core.cypher.runtime.expressions.kernels.operands import EXACT_MAX, magnitude
 from cluster_core.cypher.runtime.vectors import (
     Coded,
     Numbers,

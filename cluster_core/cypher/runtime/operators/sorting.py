@@ -36,7 +36,6 @@ from cluster_core.cypher.runtime.vectors import (
     Vector,
     concatenated,
     narrowed,
-    objects_in,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES
 
@@ -123,7 +122,7 @@ class Sort(BatchStage, BlockingStage):
         run = self.run
         for key in keys:
             self.keep(_KEY_BYTES * len(key))
-            for value in objects_in(key):
+            for value in key.objects():
                 size = run.examine(value) if type(value) in BULKY else ITEM_BYTES
                 self.keep(size if type(value) is str or type(value) not in BULKY else 3 * size)
                 await run.spend(1)

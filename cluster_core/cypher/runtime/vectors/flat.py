@@ -1,56 +1,49 @@
-"""Vectors: the values of one variable or expression for all rows of a batch.
-
-A vector is immutable. The typed ones wrap numpy arrays, and become Python objects only when
-:meth:`Vector.values` is called. :class:`Objects` can hold any values, so every operator works on
-every vector, and is fast on the typed ones.
-"""
+"""Flat vectors: constants, Python objects, numbers and dictionary-encoded strings."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from itertools import chain, pairwise
+from itertools import chain
+from math import inf
 from types import NoneType
 from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, gather
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.arrays import Array
 from cluster_core.cypher.operators import truth
-from cluster_core.cypher.values import Datum, Node, Relationship
+from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.values import Datum
 
 __all__ = [
     "REPEATED_ROWS_MIN",
+    "VALUE_BYTES",
     "Coded",
-    "Entities",
-    "Nodes",
     "Numbers",
     "Objects",
-    "RelationshipLists",
-    "Relationships",
     "Repeated",
     "Scalar",
     "Strings",
     "Vector",
     "concatenated",
     "integers",
+    "is_null",
+    "joined_nulls",
     "narrowed",
-    "objects_in",
     "truths",
 ]
 
 REPEATED_ROWS_MIN: Final = 64
 """Fewer rows are not searched for repeated values."""
+VALUE_BYTES: Final = 9
+"""An array element or a reference, and a null flag."""
 
-_PADDING_MAX: Final = 16
-"""Lists that padding would enlarge by a greater factor are kept as Python objects."""
 _DTYPES: Final = {int: np.int64, float: np.float64, bool: np.bool_}
 
 
 class Vector(ABC):
-    __slots__ = ()
+    __slots__ = ("__weakref__",)
 
     @abstractmethod
     def __len__(self) -> int: ...
@@ -66,6 +59,41 @@ class Vector(ABC):
     @abstractmethod
     def nulls(self) -> Array | None:
         """Return a mask of the nulls, or None if it is known that there are none."""
+
+    def joined(self, vectors: Sequence[Vector]) -> Vector | None:
+        """Concatenate ``vectors``, of which this is one, into a vector of its type if possible."""
+        return None
+
+    @property
+    def size_bytes(self) -> int:
+        """The memory of the vector without its :meth:`children` and :meth:`objects`."""
+        return VALUE_BYTES * len(self)
+
+    def children(self) -> Sequence[Vector]:
+        """Return the vectors that this one consists of. Other vectors may share them."""
+        return ()
+
+    def objects(self) -> list[Datum]:
+        """Return the Python objects that the vector itself keeps alive."""
+        return []
+
+    def weight_max(self, depth: int = 0) -> float:
+        """Return an upper bound of each value's weight as an item, ``depth`` levels down.
+
+        It is infinite if the values must be weighed one by one, to check their nesting too.
+        """
+        return _weight_max(self.objects() or self.values())
+
+
+def _weight_max(values: list[Datum]) -> float:
+    kinds = set(map(type, values))
+    if list in kinds or dict in kinds:
+        return inf
+    if kinds <= {str, NoneType}:
+        texts = list(filter(None, values))
+        width = 1 if all(map(str.isascii, texts)) else 4
+        return ITEM_BYTES + width * max(map(len, texts), default=0)
+    return max(map(weight, values))
 
 
 class Scalar(Vector):
@@ -88,6 +116,13 @@ class Scalar(Vector):
 
     def nulls(self) -> Array | None:
         return np.ones(self.length, np.bool_) if self.value is None else None
+
+    @property
+    def size_bytes(self) -> int:
+        return 0
+
+    def objects(self) -> list[Datum]:
+        return [self.value]
 
 
 class Objects(Vector):
@@ -112,6 +147,9 @@ class Objects(Vector):
     def nulls(self) -> Array:
         return np.array([it is None for it in self.items], np.bool_)
 
+    def objects(self) -> list[Datum]:
+        return self.items
+
 
 class Repeated(Vector):
     """A few Python objects that many rows share, as after a join: ``base[indexes]``."""
@@ -133,6 +171,9 @@ class Repeated(Vector):
 
     def nulls(self) -> Array:
         return self.base.nulls().take(self.indexes)
+
+    def objects(self) -> list[Datum]:
+        return self.base.items
 
 
 class Numbers(Vector):
@@ -158,6 +199,12 @@ class Numbers(Vector):
 
     def nulls(self) -> Array | None:
         return self.mask
+
+    def joined(self, vectors: Sequence[Vector]) -> Vector | None:
+        return _joined_numbers(vectors)
+
+    def weight_max(self, depth: int = 0) -> float:
+        return ITEM_BYTES
 
 
 class Coded(Vector):
@@ -185,6 +232,17 @@ class Coded(Vector):
 
     def nulls(self) -> Array | None:
         return None if self.codes.all() else self.codes == 0
+
+    def joined(self, vectors: Sequence[Vector]) -> Vector | None:
+        codes = []
+        for vector in vectors:
+            if isinstance(vector, Coded) and vector.domain is self.domain:
+                codes.append(vector.codes)
+            elif is_null(vector):
+                codes.append(np.zeros(len(vector), np.int64))
+            else:
+                return None
+        return self.with_codes(np.concatenate(codes))
 
 
 class Strings(Coded):
@@ -226,100 +284,11 @@ class Strings(Coded):
     def values(self) -> list[Datum]:
         return list(map(self.dictionary.__getitem__, self.codes.tolist()))
 
+    def objects(self) -> list[Datum]:
+        return self.dictionary if self.is_computed else []
 
-class Entities(Coded):
-    """Nodes or relationships, by their numbers in the column cache."""
-
-    __slots__ = ("_rows", "view")
-
-    def __init__(self, numbers: Array, view: GraphView) -> None:
-        super().__init__(numbers)
-        self.view: Final = view
-        self._rows: Array | None = None
-
-    def with_codes(self, codes: Array) -> Entities:
-        return type(self)(codes, self.view)
-
-    @property
-    @abstractmethod
-    def table(self) -> Table: ...
-
-    @property
-    def domain(self) -> object:
-        return self.table
-
-    def rows(self) -> Array:
-        """Return the rows of the visible versions, for reading their labels or properties."""
-        if self._rows is None:
-            self._rows = self.view.rows(self.table, self.codes)
-        return self._rows
-
-    def _with_nulls(self, values: list[Datum]) -> list[Datum]:
-        for index in (self.codes == 0).nonzero()[0].tolist():
-            values[index] = None
-        return values
-
-
-class Nodes(Entities):
-    __slots__ = ()
-
-    @property
-    def table(self) -> Table:
-        return self.view.vertices
-
-    def values(self) -> list[Datum]:
-        return self._with_nulls(list(map(Node, self.table.ids(self.codes))))
-
-
-class Relationships(Entities):
-    __slots__ = ()
-
-    @property
-    def table(self) -> Table:
-        return self.view.edges
-
-    def ends(self, *, sources: bool) -> Nodes:
-        generation = self.view.generation
-        ends = generation.source if sources else generation.target
-        return Nodes(gather(ends, self.codes), self.view)
-
-    def types(self) -> list[Datum]:
-        names = self.table.kinds.names
-        return [names[kind][0] if kind else None for kind in self.table.kind[self.codes].tolist()]
-
-    def values(self) -> list[Datum]:
-        sources, targets = self.ends(sources=True).values(), self.ends(sources=False).values()
-        ids = self.table.ids(self.codes)
-        return self._with_nulls(list(map(Relationship, ids, self.types(), sources, targets)))
-
-
-class RelationshipLists(Vector):
-    """Lists of relationships, as one row of edge numbers each, padded with zeros at the end."""
-
-    __slots__ = ("mask", "numbers", "view")
-
-    def __init__(self, numbers: Array, view: GraphView, mask: Array | None = None) -> None:
-        self.mask: Final = mask
-        self.numbers: Final = numbers
-        self.view: Final = view
-
-    def __len__(self) -> int:
-        return len(self.numbers)
-
-    def take(self, indexes: Array) -> RelationshipLists:
-        mask = None if self.mask is None else self.mask.take(indexes)
-        return RelationshipLists(self.numbers.take(indexes, axis=0), self.view, mask)
-
-    def values(self) -> list[Datum]:
-        flat = Relationships(self.numbers[self.numbers != 0], self.view).values()
-        ends = np.count_nonzero(self.numbers, axis=1).cumsum().tolist()
-        lists: list[Datum] = [flat[begin:end] for begin, end in pairwise([0, *ends])]
-        for index in () if self.mask is None else self.mask.nonzero()[0].tolist():
-            lists[index] = None
-        return lists
-
-    def nulls(self) -> Array | None:
-        return self.mask
+    def weight_max(self, depth: int = 0) -> float:
+        return _weight_max(self.dictionary if len(self.dictionary) < len(self) else self.values())
 
 
 def narrowed(vector: Vector) -> Vector:
@@ -333,16 +302,6 @@ def narrowed(vector: Vector) -> Vector:
         if len(kinds) == 1 and (dtype := _DTYPES.get(kinds.pop())):
             return Numbers(np.array(vector.items, dtype))
     return vector
-
-
-def objects_in(vector: Vector) -> list[Datum]:
-    """Return the Python objects that ``vector`` keeps alive."""
-    if type(vector) is Scalar:
-        return [vector.value]
-    if type(vector) is Strings:
-        return vector.dictionary if vector.is_computed else []
-    base = vector.base if type(vector) is Repeated else vector
-    return base.items if type(base) is Objects else []
 
 
 def integers(vector: Vector) -> Array:
@@ -367,49 +326,36 @@ def concatenated(vectors: Sequence[Vector]) -> Vector:
     """Join vectors, keeping their type if all have the same one or are null."""
     if len(vectors) == 1:
         return vectors[0]
-    first = next((it for it in vectors if not _is_null(it)), vectors[0])
-    if all(type(it) is type(first) is Scalar and it.value is first.value for it in vectors):
-        return Scalar(first.values()[0] if len(first) else None, sum(map(len, vectors)))
-    if all(type(it) is Scalar and type(it.value) in (str, NoneType) for it in vectors):
-        texts = Strings.of([it.value for it in vectors if type(it) is Scalar])
-        return texts.with_codes(texts.codes.repeat(list(map(len, vectors))))
-    if isinstance(first, Coded):
-        if all(_is_null(it) or _shares_domain(it, first) for it in vectors):
-            codes = [it.codes if isinstance(it, Coded) else _zeros(it) for it in vectors]
-            return first.with_codes(np.concatenate(codes))
-    elif type(first) is RelationshipLists:
-        if (lists := _joined_lists(vectors, first.view)) is not None:
-            return lists
-    elif (numbers := _joined_numbers(list(map(narrowed, vectors)))) is not None:
-        return numbers
+    plain = (Scalar, Objects, Repeated)
+    typed = next((it for it in vectors if type(it) not in plain), None)
+    if (joined := _joined_plain(vectors) if typed is None else typed.joined(vectors)) is not None:
+        return joined
     return Objects(list(chain.from_iterable(it.values() for it in vectors)))
 
 
-def _joined_lists(vectors: Sequence[Vector], view: GraphView) -> RelationshipLists | None:
-    if not all(type(it) is RelationshipLists or _is_null(it) for it in vectors):
-        return None
-    parts = [it.numbers if type(it) is RelationshipLists else _zeros(it)[:, None] for it in vectors]
-    count, length = sum(map(len, parts)), max(it.shape[1] for it in parts)
-    size = count + sum(it.size for it in parts)
-    if count * length > _PADDING_MAX * size:
-        return None
-    numbers, end = np.zeros((count, length), np.int64), 0
-    for part in parts:
-        numbers[end : end + len(part), : part.shape[1]] = part
-        end += len(part)
-    return RelationshipLists(numbers, view, _joined_nulls(vectors))
+def _joined_plain(vectors: Sequence[Vector]) -> Vector | None:
+    values = [it.value for it in vectors if type(it) is Scalar]
+    if len(values) == len(vectors):
+        if all(value is values[0] for value in values):
+            return Scalar(values[0], sum(map(len, vectors)))
+        if {str, NoneType}.issuperset(map(type, values)):
+            texts = Strings.of(values)
+            return texts.with_codes(texts.codes.repeat(list(map(len, vectors))))
+    return _joined_numbers(vectors)
 
 
-def _joined_numbers(vectors: list[Vector]) -> Numbers | None:
+def _joined_numbers(vectors: Sequence[Vector]) -> Numbers | None:
+    vectors = list(map(narrowed, vectors))
     dtypes = {it.data.dtype for it in vectors if type(it) is Numbers}
-    if len(dtypes) != 1 or not all(type(it) is Numbers or _is_null(it) for it in vectors):
+    if len(dtypes) != 1 or not all(type(it) is Numbers or is_null(it) for it in vectors):
         return None
     (dtype,) = dtypes
     data = [it.data if type(it) is Numbers else np.zeros(len(it), dtype) for it in vectors]
-    return Numbers(np.concatenate(data), _joined_nulls(vectors))
+    return Numbers(np.concatenate(data), joined_nulls(vectors))
 
 
-def _joined_nulls(vectors: Sequence[Vector]) -> Array | None:
+def joined_nulls(vectors: Sequence[Vector]) -> Array | None:
+    """Return the null mask of the concatenation of ``vectors``."""
     masks = [it.nulls() for it in vectors]
     if all(mask is None for mask in masks):
         return None
@@ -418,13 +364,6 @@ def _joined_nulls(vectors: Sequence[Vector]) -> Array | None:
     return np.concatenate(filled)
 
 
-def _is_null(vector: Vector) -> bool:
+def is_null(vector: Vector) -> bool:
+    """Return True for the constant null."""
     return type(vector) is Scalar and vector.value is None
-
-
-def _shares_domain(vector: Vector, other: Coded) -> bool:
-    return isinstance(vector, Coded) and vector.domain is other.domain
-
-
-def _zeros(vector: Vector) -> Array:
-    return np.zeros(len(vector), np.int64)

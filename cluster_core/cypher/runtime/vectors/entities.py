@@ -1,0 +1,84 @@
+"""Entity vectors: nodes and relationships, by their numbers in the column cache."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from typing import Final
+
+from cluster_core.columns.arrays import Array, gather
+from cluster_core.columns.table import Table
+from cluster_core.columns.view import GraphView
+from cluster_core.cypher.runtime.vectors.flat import Coded
+from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.values import Datum, Node, Relationship
+
+__all__ = ["Entities", "Nodes", "Relationships"]
+
+
+class Entities(Coded):
+    """Nodes or relationships, by their numbers in the column cache."""
+
+    __slots__ = ("_rows", "view")
+
+    def __init__(self, numbers: Array, view: GraphView) -> None:
+        super().__init__(numbers)
+        self.view: Final = view
+        self._rows: Array | None = None
+
+    def with_codes(self, codes: Array) -> Entities:
+        return type(self)(codes, self.view)
+
+    @property
+    @abstractmethod
+    def table(self) -> Table: ...
+
+    @property
+    def domain(self) -> object:
+        return self.table
+
+    def weight_max(self, depth: int = 0) -> float:
+        return ITEM_BYTES
+
+    def rows(self) -> Array:
+        """Return the rows of the visible versions, for reading their labels or properties."""
+        if self._rows is None:
+            self._rows = self.view.rows(self.table, self.codes)
+        return self._rows
+
+    def _with_nulls(self, values: list[Datum]) -> list[Datum]:
+        for index in (self.codes == 0).nonzero()[0].tolist():
+            values[index] = None
+        return values
+
+
+class Nodes(Entities):
+    __slots__ = ()
+
+    @property
+    def table(self) -> Table:
+        return self.view.vertices
+
+    def values(self) -> list[Datum]:
+        return self._with_nulls(list(map(Node, self.table.ids(self.codes))))
+
+
+class Relationships(Entities):
+    __slots__ = ()
+
+    @property
+    def table(self) -> Table:
+        return self.view.edges
+
+    def ends(self, *, sources: bool) -> Nodes:
+        generation = self.view.generation
+        ends = generation.source if sources else generation.target
+        return Nodes(gather(ends, self.codes), self.view)
+
+    def types(self) -> list[Datum]:
+        names = self.table.kinds.names
+        return [names[kind][0] if kind else None for kind in self.table.kind[self.codes].tolist()]
+
+    def values(self) -> list[Datum]:
+        sources, targets = self.ends(sources=True).values(), self.ends(sources=False).values()
+        ids = self.table.ids(self.codes)
+        return self._with_nulls(list(map(Relationship, ids, self.types(), sources, targets)))

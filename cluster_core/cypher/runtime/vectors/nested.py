@@ -1,0 +1,242 @@
+"""Nested vectors: lists, maps and paths, whose contents are in child vectors of any type."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import repeat
+from math import inf
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, Array, gather, spread
+from cluster_core.cypher.runtime.vectors.entities import Nodes, Relationships
+from cluster_core.cypher.runtime.vectors.flat import (
+    VALUE_BYTES,
+    Scalar,
+    Vector,
+    concatenated,
+    is_null,
+    joined_nulls,
+)
+from cluster_core.cypher.sizes import INNER_BYTES, ITEM_BYTES, weight
+from cluster_core.cypher.values import Datum, Path
+
+__all__ = ["Lists", "Maps", "Paths"]
+
+_DEPTH_MAX: Final = 8
+"""Values that are nested more deeply are built as Python objects, which checks their depth."""
+_SHARED_ITEMS_MIN: Final = 32
+"""Rows that share a list of this size also share its Python object."""
+
+
+class Lists(Vector):
+    """Lists, each a range of the vector ``items``: ``items[start : start + size]``.
+
+    Ranges may overlap, so taking rows or slicing lists copies no items. A null has the size 0.
+    """
+
+    __slots__ = ("_shared", "items", "mask", "sizes", "starts")
+
+    def __init__(
+        self, items: Vector, starts: Array, sizes: Array, mask: Array | None = None
+    ) -> None:
+        self.items: Final = items
+        self.starts: Final = starts
+        self.sizes: Final = sizes
+        self.mask: Final = mask
+        self._shared: dict[tuple[int, int], list[Datum]] | None = None
+        """Set once rows repeat: the long lists made so far, by their range."""
+
+    @classmethod
+    def of(cls, items: Vector, sizes: Array, mask: Array | None = None) -> Lists:
+        """Cut ``items`` into consecutive lists."""
+        return cls(items, sizes.cumsum() - sizes, sizes, mask)
+
+    def __len__(self) -> int:
+        return len(self.sizes)
+
+    def take(self, indexes: Array) -> Lists:
+        mask = None if self.mask is None else self.mask.take(indexes)
+        taken = Lists(self.items, self.starts.take(indexes), self.sizes.take(indexes), mask)
+        if self._shared is None and len(indexes) > len(self):
+            self._shared = {}
+        taken._shared = self._shared
+        if 2 * taken.sizes.sum() < len(self.items):  # a few rows must not keep all items alive
+            return Lists.of(taken.flattened()[1], taken.sizes, mask)
+        return taken
+
+    def flattened(self) -> tuple[Array, Vector]:
+        """Return the items of all rows in order, after the row of each.
+
+        They may be far more than :attr:`items`: the caller bounds the sum of :attr:`sizes`.
+        """
+        owners, places = spread(self.starts, self.sizes)
+        return owners, self.items.take(places)
+
+    def values(self) -> list[Datum]:
+        is_long = self.sizes >= _SHARED_ITEMS_MIN
+        sizes = np.where(is_long, 0, self.sizes)
+        flat, ends = self.items.take(spread(self.starts, sizes)[1]).values(), sizes.cumsum()
+        ranges = map(slice, (ends - sizes).tolist(), ends.tolist())
+        lists: list[Datum] = list(map(flat.__getitem__, ranges))
+        shared = {} if self._shared is None else self._shared
+        for row in is_long.nonzero()[0].tolist():
+            start, size = key = int(self.starts[row]), int(self.sizes[row])
+            if key not in shared:
+                shared[key] = self.items.take(np.arange(start, start + size)).values()
+            lists[row] = shared[key]
+        return _with_nulls(lists, self.mask)
+
+    def nulls(self) -> Array | None:
+        return self.mask
+
+    def joined(self, vectors: Sequence[Vector]) -> Lists | None:
+        children: list[Vector] = []
+        offsets: dict[int, int] = {}
+        starts, sizes, end = [], [], 0
+        for vector in vectors:
+            if type(vector) is Lists:
+                if id(vector.items) not in offsets:
+                    offsets[id(vector.items)] = end
+                    end += len(vector.items)
+                    children += [vector.items] if len(vector.items) else []
+                starts.append(vector.starts + offsets[id(vector.items)])
+                sizes.append(vector.sizes)
+            elif type(vector) is Scalar and vector.value in (None, []):
+                starts.append(zeros := np.zeros(len(vector), np.int64))
+                sizes.append(zeros)
+            else:
+                return None
+        items = concatenated(children or [self.items])
+        return Lists(items, np.concatenate(starts), np.concatenate(sizes), joined_nulls(vectors))
+
+    @property
+    def size_bytes(self) -> int:
+        return (VALUE_BYTES + self.starts.itemsize) * len(self)
+
+    def children(self) -> Sequence[Vector]:
+        return (self.items,)
+
+    def weight_max(self, depth: int = 0) -> float:
+        if depth == _DEPTH_MAX:
+            return inf
+        longest = int(self.sizes.max(initial=0))
+        return ITEM_BYTES + INNER_BYTES + (longest and longest * self.items.weight_max(depth + 1))
+
+
+class Maps(Vector):
+    """Maps with the same keys in the same order. The entries of a null are arbitrary."""
+
+    __slots__ = ("entries", "length", "mask")
+
+    def __init__(self, entries: dict[str, Vector], length: int, mask: Array | None = None) -> None:
+        self.entries: Final = entries
+        self.length: Final = length
+        self.mask: Final = mask
+
+    def __len__(self) -> int:
+        return self.length
+
+    def take(self, indexes: Array) -> Maps:
+        entries = {key: vector.take(indexes) for key, vector in self.entries.items()}
+        return Maps(entries, len(indexes), None if self.mask is None else self.mask.take(indexes))
+
+    def values(self) -> list[Datum]:
+        columns = [vector.values() for vector in self.entries.values()]
+        rows = zip(*columns, strict=True) if columns else repeat((), self.length)
+        return _with_nulls(list(map(dict, map(zip, repeat(self.entries), rows))), self.mask)
+
+    def nulls(self) -> Array | None:
+        return self.mask
+
+    def joined(self, vectors: Sequence[Vector]) -> Maps | None:
+        keys = list(self.entries)
+        if not all(list(it.entries) == keys if type(it) is Maps else is_null(it) for it in vectors):
+            return None
+        entries = {
+            key: concatenated([it.entries[key] if type(it) is Maps else it for it in vectors])
+            for key in keys
+        }
+        return Maps(entries, sum(map(len, vectors)), joined_nulls(vectors))
+
+    @property
+    def size_bytes(self) -> int:
+        return self.length
+
+    def children(self) -> Sequence[Vector]:
+        return list(self.entries.values())
+
+    def weight_max(self, depth: int = 0) -> float:
+        if depth == _DEPTH_MAX:
+            return inf
+        entries = (weight(key) + it.weight_max(depth + 1) for key, it in self.entries.items())
+        return ITEM_BYTES + INNER_BYTES + sum(entries)
+
+
+class Paths(Vector):
+    """Paths in the column cache, each as its first node and its relationships in order."""
+
+    __slots__ = ("firsts", "relationships")
+
+    def __init__(self, firsts: Nodes, relationships: Lists) -> None:
+        self.firsts: Final = firsts
+        self.relationships: Final = relationships
+        """Null where the path is."""
+
+    def __len__(self) -> int:
+        return len(self.firsts)
+
+    def take(self, indexes: Array) -> Paths:
+        firsts = Nodes(self.firsts.codes.take(indexes), self.firsts.view)
+        return Paths(firsts, self.relationships.take(indexes))
+
+    def nodes(self) -> Lists:
+        """Return the nodes of each path. The caller bounds their number.
+
+        A node is the previous one XOR both ends of the relationship between them, whichever way
+        that points. So one running XOR gives all nodes.
+        """
+        view, mask = self.firsts.view, self.nulls()
+        owners, edges = self.relationships.flattened()
+        codes = edges.codes if type(edges) is Relationships else EMPTY
+        steps = np.zeros(len(codes) + len(self), np.int64)
+        ends = gather(view.generation.source, codes) ^ gather(view.generation.target, codes)
+        steps[np.arange(len(codes)) + owners + 1] = ends
+        running, sizes = np.bitwise_xor.accumulate(steps), self.relationships.sizes + 1
+        starts = sizes.cumsum() - sizes
+        running ^= (running.take(starts) ^ self.firsts.codes).repeat(sizes)
+        return Lists(Nodes(running, view), starts, sizes if mask is None else sizes - mask, mask)
+
+    def values(self) -> list[Datum]:
+        pairs = zip(self.nodes().values(), self.relationships.values(), strict=True)
+        return [nodes and Path(nodes, relationships) for nodes, relationships in pairs]
+
+    def nulls(self) -> Array | None:
+        return self.relationships.mask
+
+    def joined(self, vectors: Sequence[Vector]) -> Paths | None:
+        if not all(type(it) is Paths or is_null(it) for it in vectors):
+            return None
+        firsts = self.firsts.joined([it.firsts if type(it) is Paths else it for it in vectors])
+        lists = [it.relationships if type(it) is Paths else it for it in vectors]
+        relationships = self.relationships.joined(lists)
+        assert type(firsts) is Nodes
+        assert relationships is not None
+        return Paths(firsts, relationships)
+
+    @property
+    def size_bytes(self) -> int:
+        return self.firsts.size_bytes + self.relationships.size_bytes
+
+    def children(self) -> Sequence[Vector]:
+        return self.relationships.children()
+
+    def weight_max(self, depth: int = 0) -> float:
+        return 2 * self.relationships.weight_max(depth)
+
+
+def _with_nulls(values: list[Datum], mask: Array | None) -> list[Datum]:
+    for row in () if mask is None else mask.nonzero()[0].tolist():
+        values[row] = None
+    return values
