@@ -7,6 +7,8 @@ every vector, and is fast on the typed ones.
 - ``flat.py``: the interface, and constants, objects, numbers and dictionary-encoded strings.
 - ``entities.py``: nodes and relationships of the column cache.
 - ``nested.py``: lists, maps and paths, which consist of other vectors.
+- ``texts.py``: strings as bytes and offsets, for the kernels that ``arrow.py`` calls.
+- ``temporals.py``: dates, times and durations.
 """
 
 from cluster_core.cypher.runtime.vectors.entities import Entities, Nodes, Relationships
@@ -24,6 +26,8 @@ from cluster_core.cypher.runtime.vectors.flat import (
     truths,
 )
 from cluster_core.cypher.runtime.vectors.nested import Lists, Maps, Paths
+from cluster_core.cypher.runtime.vectors.temporals import Temporals, temporals_of
+from cluster_core.cypher.runtime.vectors.texts import TextBuffer, Texts
 
 __all__ = [
     "Coded",
@@ -38,9 +42,13 @@ __all__ = [
     "Repeated",
     "Scalar",
     "Strings",
+    "Temporals",
+    "TextBuffer",
+    "Texts",
     "Vector",
     "concatenated",
     "integers",
     "narrowed",
+    "temporals_of",
     "truths",
 ]
