@@ -96,7 +96,12 @@ class CachedTrails(HopStage):
                 if len(trails.owners) and length != way.most:
                     most = max(_EDGES_PER_BATCH // (length + 1), _TRAILS_MIN)
                     sizes = map(partial(min, most), self.sizes)
-                    self._push(stack, trails, traversal.expand(trails.ends, sizes, with_edges=True))
+                    if way.closes and length + 1 == way.most:  # the last hop is an expand-into
+                        fars = self.numbers(rows, way.far).take(trails.owners)
+                        rest = await traversal.between(trails.ends, fars, sizes)
+                    else:
+                        rest = traversal.expand(trails.ends, sizes, with_edges=True)
+                    self._push(stack, trails, rest)
                 if not stack:
                     return
                 shorter, hops, rest = stack.pop()
