@@ -11,6 +11,7 @@ only within their generation, so they never leave a statement. Number 0 is null.
 - ``table.py`` holds the versions of vertices or of edges, and decides which are visible.
 - ``adjacency.py`` holds relationships in compressed sparse row (CSR) form.
 - ``properties.py`` decodes property columns on demand, and ``value_index.py`` sorts them.
+- ``key_lists.py`` decodes the names of the properties in the same way.
 - ``statistics.py`` counts edges for the optimizer, and ``read_log.py`` notes reads for a commit.
 - ``view.py`` and ``traversal.py`` read a generation at one timestamp.
 """

@@ -15,7 +15,7 @@ from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.demand import measured_slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
-from cluster_core.cypher.runtime.expressions import evaluators, kernels, vectorized
+from cluster_core.cypher.runtime.expressions import evaluators, kernels, loops, vectorized
 from cluster_core.cypher.runtime.expressions.closures import (
     Closure,
     closure_of,
@@ -35,7 +35,13 @@ _STRUCTURAL: Final = (
     expressions.HasLabels,
     expressions.Connective,
     expressions.Case,
+    expressions.MapOf,
 )
+_KERNEL_NAMES: Final[dict[type, str]] = {
+    expressions.Property: ".",
+    expressions.Subscript: "[]",
+    expressions.ListOf: "[,]",
+}
 _NULL: Final = vectorized.Operation([], (), Plain(lambda row, run: None), is_random=False)
 
 
@@ -150,12 +156,20 @@ def _on_columns(expression: Expression, parts: dict[int, Evaluator]) -> Evaluato
         return vectorized.SlotRead(expression.index)
     if (lazy := _lazy(expression, parts)) is not None:
         return lazy
+    if isinstance(expression, expressions.MapProjection) and not expression.everything:
+        entries = expressions.MapOf(expression.keys, expression.values)
+        literal = _on_columns(entries, {id(it): parts[id(it)] for it in entries.values})
+        return vectorized.MapProjection(parts[id(expression.subject)], literal)
     places = {part: place for place, part in enumerate(parts)}
     closure = closure_of(expression, lambda part: reader_of(places[id(part)]))
     by_value = Plain(closure, _size(expression), _makes(expression))
     common = list(parts.values()), _kernels_of(expression), by_value, _is_random(expression)
     if isinstance(expression, expressions.Property):
         return vectorized.PropertyRead(*common, expression.key)
+    if isinstance(expression, expressions.Subscript):
+        return vectorized.KeyedRead(*common)
+    if isinstance(expression, expressions.MapOf):
+        return vectorized.MapLiteral(*common, expression.keys)
     if isinstance(expression, expressions.HasLabels):
         return vectorized.LabelTest(*common, label_test(expression.labels))
     if isinstance(expression, expressions.Call) and expression.name in BY_FUNCTION:
@@ -175,19 +189,21 @@ def _argument(expression: Expression, evaluator: Evaluator) -> Argument:
 def _kernels_of(expression: Expression) -> kernels.Kernels:
     match expression:
         case expressions.Unary("-" | "+" as sign):
-            return kernels.named(f"unary {sign}")
+            name = f"unary {sign}"
         case expressions.Binary(name) | expressions.Unary(name) | expressions.Call(name):
-            return kernels.named(name)
-        case expressions.Property():
-            return kernels.named(".")
-        case expressions.Subscript():
-            return kernels.named("[]")
-    return ()
+            pass
+        case expressions.Slice(_, low, high):
+            name = f"[{'a' * (low is not None)}..{'b' * (high is not None)}]"
+        case _:
+            name = _KERNEL_NAMES.get(type(expression), "")
+    return kernels.named(name)
 
 
 def _has_kernel(expression: Expression) -> bool:
     if isinstance(expression, expressions.Call) and expression.name in ("coalesce", *BY_FUNCTION):
         return True
+    if isinstance(expression, expressions.MapProjection):
+        return not expression.everything
     return isinstance(expression, _STRUCTURAL) or bool(_kernels_of(expression))
 
 
@@ -207,12 +223,12 @@ def _loop(
     assert isinstance(loop.variable, Slot)
     source, slot = evaluator_of(loop.source, builder), loop.variable.index
     if isinstance(loop, expressions.Quantifier):
-        return evaluators.Quantifier(source, slot, loop.name, evaluator_of(loop.condition, builder))
+        return loops.Quantifier(source, slot, loop.name, evaluator_of(loop.condition, builder))
     if isinstance(loop, expressions.Comprehension):
         result = evaluator_of(loop.result or loop.variable, builder)
-        return evaluators.Comprehension(
+        return loops.Comprehension(
             source, slot, optional_evaluator(loop.condition, builder), result
         )
     assert isinstance(loop.accumulator, Slot)
     initial, step = evaluator_of(loop.initial, builder), evaluator_of(loop.step, builder)
-    return evaluators.Reduce(source, slot, loop.accumulator.index, initial, step)
+    return loops.Reduce(source, slot, loop.accumulator.index, initial, step)

@@ -21,8 +21,8 @@ from cluster_core.cypher.runtime.vectors import (
     Coded,
     Numbers,
     Repeated,
-    Scalar,
     Vector,
+    is_nested,
 )
 from cluster_core.cypher.runtime.vectors.flat import REPEATED_ROWS_MIN
 from cluster_core.graph.model.values import INT_MIN
@@ -41,6 +41,8 @@ _OBJECT_KEY_BYTES: Final = 100
 _ROWS_PER_WORK: Final = 100
 _UNCACHED_ROWS: Final = 16_384
 """The keys assigned between yields in a table that exceeds the processor's cache."""
+_KEY_ENTRIES_MAX: Final = 10 * VECTOR_ROWS
+"""Combining more entries of the arrays of a nested vector would delay the event loop."""
 _NO_SLOTS: Final = np.zeros(0, np.int32)
 
 
@@ -204,7 +206,23 @@ def repeats_in(vector: Vector) -> tuple[Array, Array] | None:
         return DenseIds().assign(vector.indexes)
     if type(vector) is Numbers and vector.mask is None and vector.data.dtype.kind == "i":
         return DenseIds().assign(vector.data)
+    if is_nested(vector):
+        keys = _local_keys(vector)
+        return None if keys is None else DenseIds().assign(keys)
     return DenseIds().assign(vector.codes) if isinstance(vector, Coded) else None
+
+
+def _local_keys(vector: Vector) -> Array | None:
+    """Return integers that are equal only for identical values of this one vector."""
+    columns = vector.key_columns()
+    if columns is None or len(columns) * len(vector) > _KEY_ENTRIES_MAX:
+        return None
+    keys, *others = [it.astype(np.int64, copy=False) for it in columns] or [
+        np.zeros(len(vector), np.int64)
+    ]
+    for column in others:
+        keys = pair_keys(DenseIds().assign(keys)[0], DenseIds().assign(column)[0])
+    return keys
 
 
 class _ColumnIds:
@@ -236,10 +254,8 @@ class _ColumnIds:
                 )
             self._typed = self._domain = self._sample = None
             self._keep(-typed.size_bytes)
-        if type(vector) is Scalar:
-            keys = np.zeros(len(vector), np.int64)
-        elif type(vector) is Repeated:
-            keys = vector.indexes
+        if keys is None:
+            keys = _local_keys(vector)
         if keys is None:
             return await self._of_values(run, vector)
         local, distinct = DenseIds().assign(keys)

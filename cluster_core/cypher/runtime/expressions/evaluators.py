@@ -10,7 +10,7 @@ An evaluator is written either for rows or for vectors, and gets the other metho
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from typing import Final
@@ -24,19 +24,17 @@ from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime import vectors
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import (
-    BATCH,
     BULKY,
     PAUSE_AFTER,
     READ_WORK,
     ExecutionContext,
     Row,
     Rows,
-    row_bytes,
 )
 from cluster_core.cypher.runtime.expressions.closures import Closure
+from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
-from cluster_core.cypher.runtime.vectors import Numbers, Objects, Vector
-from cluster_core.cypher.sizes import require_room, weight
+from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector
 from cluster_core.cypher.values import Datum, Element, NotLoaded
 
 KERNEL_ROWS_MIN: Final = 64
@@ -205,134 +203,11 @@ class Range(Evaluator):
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         return [_LAZY_RANGE(*arguments) for arguments in await self.arguments.column(run, rows)]
 
-
-@dataclass(frozen=True, slots=True)
-class Loop(Evaluator):
-    source: Evaluator
-    slot: int
-
-    async def lists(self, run: ExecutionContext, rows: Rows) -> list[list[Datum] | None]:
-        """As in Neo4j, a value other than a list or null stands for a list of itself."""
-        values = await self.source.column(run, rows)
-        return [it if it is None or type(it) is list else [it] for it in values]
-
-    async def turns(
-        self, run: ExecutionContext, rows: Rows, lists: list[list[Datum] | None]
-    ) -> AsyncGenerator[tuple[list[int], Rows], None]:
-        """Yield batches with one row per list item, and the index of each one's input row."""
-        owners: list[int] = []
-        turns: Rows = []
-        for index, items in enumerate(lists):
-            for item in items or ():
-                turns.append(turn := rows[index].copy())
-                turn[self.slot] = item
-                owners.append(index)
-                if len(turns) == BATCH:
-                    passing = run.passing_bytes
-                    run.take(passing=BATCH * row_bytes(turn))
-                    yield owners, turns
-                    owners, turns, run.passing_bytes = [], [], passing
-                    await run.spend(BATCH * row_bytes(turn) // 512)
-        if turns:
-            yield owners, turns
-
-
-class _Lists:
-    """Builds one list per row, with size limits and memory accounting."""
-
-    def __init__(self, run: ExecutionContext, count: int) -> None:
-        self.run = run
-        self.lists: list[list[Datum]] = [[] for _ in range(count)]
-        self.sizes = [0] * count
-        self.kept = 0
-
-    async def extend(self, owners: list[int], values: list[Datum]) -> None:
-        run, added = self.run, 0
-        for owner, value in zip(owners, values, strict=True):
-            added += run.held(value)
-            self.sizes[owner] += weight(value)
-            require_room(self.sizes[owner])
-            self.lists[owner].append(value)
-            if run.work > PAUSE_AFTER:
-                await run.pause()
-        run.take(kept=added)
-        self.kept += added
-
-    async def done(self) -> list[list[Datum]]:
-        self.run.take(kept=-self.kept, passing=self.kept)
-        for items in self.lists:
-            self.run.handle(items)  # checks the added nesting level
-            await self.run.spend(0)
-        return self.lists
-
-
-@dataclass(frozen=True, slots=True)
-class Comprehension(Loop):
-    condition: Evaluator | None
-    result: Evaluator
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        lists, made = await self.lists(run, rows), _Lists(run, len(rows))
-        async with aclosing(self.turns(run, rows, lists)) as batches:
-            async for all_owners, all_turns in batches:
-                owners, turns = all_owners, all_turns
-                if self.condition is not None:
-                    truths = await self.condition.truths(run, turns)
-                    owners = [owner for owner, it in zip(owners, truths, strict=True) if it]
-                    turns = [turn for turn, it in zip(turns, truths, strict=True) if it]
-                await made.extend(owners, await self.result.column(run, turns))
-        results = zip(lists, await made.done(), strict=True)
-        return [None if source is None else result for source, result in results]
-
-
-@dataclass(frozen=True, slots=True)
-class Quantifier(Loop):
-    name: str
-    condition: Evaluator
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        lists = await self.lists(run, rows)
-        counts = [{True: 0, False: 0, None: 0} for _ in rows]
-        async with aclosing(self.turns(run, rows, lists)) as batches:
-            async for owners, turns in batches:
-                for owner, it in zip(owners, await self.condition.truths(run, turns), strict=True):
-                    counts[owner][it] += 1
-        outcomes = zip(lists, counts, strict=True)
-        return [None if items is None else self._outcome(count) for items, count in outcomes]
-
-    def _outcome(self, count: dict[bool | None, int]) -> bool | None:
-        if self.name == "single":
-            return False if count[True] > 1 else None if count[None] else count[True] == 1
-        if count[self.name != "all"]:
-            return self.name == "any"
-        return None if count[None] else self.name != "any"
-
-
-@dataclass(frozen=True, slots=True)
-class Reduce(Loop):
-    accumulator: int
-    initial: Evaluator
-    step: Evaluator
-
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        lists = await self.lists(run, rows)
-        await assign([(self.accumulator, self.initial)], run, rows)
-        going = [(row, items) for row, items in zip(rows, lists, strict=True) if items]
-        turn, passing = 0, run.passing_bytes
-        while going:
-            for row, items in going:
-                row[self.slot] = items[turn]
-            run.passing_bytes = passing
-            await assign([(self.accumulator, self.step)], run, [row for row, _ in going])
-            await run.spend(2)
-            turn += 1
-            if any(len(items) == turn for _, items in going):
-                passing += sum(
-                    weight(row[self.accumulator]) for row, it in going if len(it) == turn
-                )
-                going = [(row, items) for row, items in going if len(items) > turn]
-        outcomes = zip(rows, lists, strict=True)
-        return [None if items is None else row[self.accumulator] for row, items in outcomes]
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        arguments = await self.arguments.vector(run, batch)
+        if type(arguments) is Scalar:
+            return Scalar(_LAZY_RANGE(*arguments.value), len(batch))
+        return Objects([_LAZY_RANGE(*row) for row in arguments.values()])
 
 
 @dataclass(frozen=True, slots=True)
@@ -379,13 +254,14 @@ class Collect(BatchEvaluator):
     only_first: bool
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
-        made = _Lists(run, len(batch))
-        async with aclosing(self.subplan.flow(run, batch)) as outputs:
-            async for output in outputs:
-                for part in output.slices(BATCH):
-                    owners = part.column(self.subplan.tag).values()
-                    await made.extend(owners, part.column(self.slot).values())
-        lists = await made.done()
-        return Objects(
-            [items[0] if items else None for items in lists] if self.only_first else lists
-        )
+        with ListBuilder(run, len(batch)) as builder:
+            async with aclosing(self.subplan.flow(run, batch)) as outputs:
+                async for output in outputs:
+                    owners, items = output.column(self.subplan.tag), output.column(self.slot)
+                    if type(output) is RowBatch:
+                        await builder.extend(owners.values(), items.values())
+                    else:
+                        await builder.add(vectors.integers(owners), items)
+            if not self.only_first:
+                return await builder.finished()
+            return Objects([items[0] if items else None for items in await builder.lists()])

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass
 from operator import attrgetter
-from types import NoneType
 from typing import Final
 
 import numpy as np
@@ -19,10 +18,12 @@ from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator, Plain
 from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied
-from cluster_core.cypher.runtime.grouping import repeats_in
-from cluster_core.cypher.runtime.pipeline import batched
+from cluster_core.cypher.runtime.expressions.kernels.limits import admitted
+from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
 from cluster_core.cypher.runtime.vectors import (
     Entities,
+    Lists,
+    Maps,
     Numbers,
     Objects,
     Scalar,
@@ -30,16 +31,23 @@ from cluster_core.cypher.runtime.vectors import (
     Vector,
     concatenated,
     narrowed,
+    scattered,
     truths,
+    typed_values,
 )
 from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.values import Datum, Node, Relationship
+from cluster_core.errors import TooLarge
 
 __all__ = [
     "Choice",
     "Coalesce",
+    "KeyedRead",
     "LabelTest",
+    "MapLiteral",
+    "MapProjection",
     "Operation",
+    "Parts",
     "PropertyRead",
     "ShortCircuit",
     "SlotRead",
@@ -49,6 +57,10 @@ __all__ = [
 _ROWS_PER_WORK: Final = 200
 """A kernel takes about 5 ns per row."""
 _STRINGS_PER_WORK: Final = 10
+_SHARED_FACTOR: Final = 4
+"""Lists whose items are shared so often are operated on once each, and not for each row."""
+_KEYS_MAX: Final = 32
+"""More distinct keys are read from the records, and get no column each."""
 _value_of: Final = attrgetter("value")
 _is_deleted: Final = attrgetter("deleted")
 
@@ -89,27 +101,44 @@ class Operation(BatchEvaluator):
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
         operands = [await operand.vector(run, batch) for operand in self.operands]
-        kinds = set(map(type, operands))
-        if kinds <= {Scalar} and not self.is_random:
+        if {Scalar}.issuperset(map(type, operands)) and not self.is_random:
             scalars = list(map(_value_of, operands))
             return Scalar(await self.by_value.value(run, scalars), len(batch))
-        if (result := await self.applied(run, operands)) is not None:
-            is_text = Strings in kinds or Objects in kinds
-            await run.spend(2 + len(batch) // (_STRINGS_PER_WORK if is_text else _ROWS_PER_WORK))
-            return result
         varying = [it for it in operands if type(it) is not Scalar]
-        if len(varying) == 1 and not self.is_random and (repeats := repeats_in(varying[0])):
+        only = varying[0] if len(varying) == 1 and not self.is_random else None
+        if type(only) is Lists and only.sizes.sum() > _SHARED_FACTOR * (
+            len(only) + len(only.items)
+        ):
+            ids, distinct = DenseIds().assign(only.range_keys())
+            once = await self._computed(
+                run, [it.take(distinct) for it in operands], None, len(distinct)
+            )
+            return once.take(ids)
+        return await self._computed(run, operands, only, len(batch))
+
+    async def _computed(
+        self, run: ExecutionContext, operands: list[Vector], only: Vector | None, count: int
+    ) -> Vector:
+        """``only`` is the operand on which the result depends, if there is just one."""
+        if (result := await self.applied(run, operands)) is not None:
+            kinds = set(map(type, operands))
+            is_text = Strings in kinds or Objects in kinds
+            await run.spend(2 + count // (_STRINGS_PER_WORK if is_text else _ROWS_PER_WORK))
+            return result
+        if only is not None and (repeats := repeats_in(only)):
             ids, distinct = repeats
             once = await self._by_value(run, [it.take(distinct) for it in operands], len(distinct))
             return narrowed(once).take(ids)
-        return await self._by_value(run, operands, len(batch))
+        return await self._by_value(run, operands, count)
 
     async def _by_value(self, run: ExecutionContext, operands: list[Vector], count: int) -> Vector:
-        rows = list(zip(*(it.values() for it in operands), strict=True)) or [()] * count
         values: list[Datum] = []
         passing = run.passing_bytes
-        for some in batched(rows):
-            values += await self.by_value.column(run, some)  # type: ignore[arg-type]
+        for begin in range(0, count, BATCH):
+            places = np.arange(begin, min(begin + BATCH, count))
+            columns = ((it if count <= BATCH else it.take(places)).values() for it in operands)
+            rows = list(zip(*columns, strict=True)) or [()] * len(places)
+            values += await self.by_value.column(run, rows)  # type: ignore[arg-type]
             run.require_short(count, passing)
         return Objects(values)
 
@@ -127,7 +156,7 @@ class PropertyRead(Operation):
             if (elements := await _loaded(run, subject, {Node, Relationship})) is None:
                 return await applied(run, self.kernels, [subject, Scalar(self.name, len(subject))])
             name = self.name
-            return _typed_values([it.properties.get(name) for it in elements])
+            return typed_values([it.properties.get(name) for it in elements])
         gathered = await subject.view.gather(subject.table, subject.rows(), self.name)
         typed = _typed(gathered)
         return await self._mixed(run, subject, gathered) if typed is None else typed
@@ -156,6 +185,60 @@ class PropertyRead(Operation):
         return Objects(values)
 
 
+@dataclass(frozen=True, slots=True)
+class KeyedRead(Operation):
+    """A subscript. On entities, it reads the column of each key for the rows that have that key."""
+
+    async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
+        subject, keys = operands
+        if not isinstance(subject, Entities):
+            return await applied(run, self.kernels, operands)
+        if type(keys) is Scalar and type(keys.value) is str:
+            return await self._read(run, subject, keys.value)
+        if type(keys) is not Strings:
+            return None
+        ids, firsts = DenseIds().assign(keys.codes)
+        if len(firsts) > _KEYS_MAX:
+            return None
+        parts, order = [], ids.astype(np.uint8).argsort(kind="stable")
+        groups = np.split(order, np.bincount(ids).cumsum()[:-1])
+        for name, rows in zip(keys.take(firsts).values(), groups, strict=True):
+            parts.append(await self._read(run, subject.take(rows), name))
+        places = np.empty_like(order)
+        places[order] = np.arange(len(order))
+        return concatenated(parts).take(places)
+
+    async def _read(self, run: ExecutionContext, subject: Vector, name: str | None) -> Vector:
+        read = PropertyRead([], (), self.by_value, False, name or "")
+        values = None if name is None else await read.applied(run, [subject])
+        return Scalar(None, len(subject)) if values is None else values
+
+
+@dataclass(frozen=True, slots=True)
+class MapLiteral(Operation):
+    keys: list[str]
+
+    async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
+        entries = dict(zip(self.keys, operands, strict=True))
+        return await admitted(run, Maps(entries, len(operands[0])))
+
+
+@dataclass(frozen=True, slots=True)
+class MapProjection(BatchEvaluator):
+    """A map projection without ``.*``. Its entries are not evaluated where the subject is null."""
+
+    subject: Evaluator
+    entries: Evaluator
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        nulls = (await self.subject.vector(run, batch)).nulls()
+        if nulls is None or not nulls.any():
+            return await self.entries.vector(run, batch)
+        if nulls.all():
+            return Scalar(None, len(batch))
+        return scattered(await self.entries.vector(run, batch.where(~nulls)), ~nulls)
+
+
 async def _loaded(run: ExecutionContext, vector: Vector, kinds: set[type]) -> list[Datum] | None:
     """Load and return the values if all are elements of these kinds, and none is deleted."""
     if type(vector) is not Objects or not kinds.issuperset(map(type, elements := vector.items)):
@@ -164,15 +247,6 @@ async def _loaded(run: ExecutionContext, vector: Vector, kinds: set[type]) -> li
         await run.load(unloaded)
         await run.spend(READ_WORK)
     return None if any(map(_is_deleted, elements)) else elements
-
-
-def _typed_values(values: list[Datum]) -> Vector:
-    """Like :func:`_typed`, for Python values. Long strings are left to closures, which yield."""
-    kinds = set(map(type, values)) - {NoneType}
-    if kinds != {str}:
-        return narrowed(Objects(values))
-    is_short = max(map(len, filter(None, values)), default=0) <= properties.STRING_CHARACTERS_MAX
-    return Strings.of(values) if is_short else Objects(values)
 
 
 def _typed(gathered: Gathered) -> Vector | None:
@@ -266,11 +340,12 @@ async def _for_open_rows(
         return slice(None), await operand.vector(run, batch)
     is_cheap = run.view is not None and type(operand) is Plain and operand.is_vectorized
     if is_cheap and 2 * left > len(batch):
+        passing = run.passing_bytes
         try:
             vector = await operand.vector(run, batch)
             truths(vector)
-        except CypherError:
-            pass
+        except (CypherError, TooLarge):
+            run.passing_bytes = passing
         else:
             return slice(None), vector
     places = (~decided).nonzero()[0]
@@ -285,7 +360,7 @@ class Choice(BatchEvaluator):
     otherwise: Evaluator
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
-        parts = _Parts(batch)
+        parts = Parts(batch)
         for condition, result in self.branches:
             if len(parts.rest):
                 taking, _ = truths(await condition.vector(run, parts.rest))
@@ -301,7 +376,7 @@ class Coalesce(BatchEvaluator):
     arguments: list[Evaluator]
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
-        parts = _Parts(batch)
+        parts = Parts(batch)
         for argument in self.arguments[:-1]:
             if len(parts.rest):
                 vector = await argument.vector(run, parts.rest)
@@ -312,7 +387,7 @@ class Coalesce(BatchEvaluator):
         return await parts.completed(run, self.arguments[-1])
 
 
-class _Parts:
+class Parts:
     """Assembles a vector from values for disjoint subsets of a batch."""
 
     def __init__(self, batch: Batch) -> None:
@@ -331,6 +406,10 @@ class _Parts:
         if len(self.rest):
             self._places.append(self._open)
             self._vectors.append(await last.vector(run, self.rest))
+        return self.assembled()
+
+    def assembled(self) -> Vector:
+        """Return the vector, once all rows have their values."""
         if len(self._vectors) == 1:
             return self._vectors[0]
         places = np.concatenate(self._places)

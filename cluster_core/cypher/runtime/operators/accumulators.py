@@ -1,8 +1,9 @@
 """Aggregate states: the running value of one aggregate for all groups.
 
-Counts, and sums and extremes of typed numbers, are kept in arrays indexed by group. All other
-values go to the aggregate's accumulator for their group (``functions/aggregates.py``). If both
-occur, the arrays are *spilled* into the accumulators, so the result does not depend on the vectors.
+Counts, and sums and extremes of typed numbers, are kept in arrays indexed by group, and ``collect``
+keeps typed vectors. All other values go to the aggregate's accumulator for their group
+(``functions/aggregates.py``). If both occur, the arrays are *spilled* into the accumulators, so the
+result does not depend on the vectors.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from functools import partial
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
@@ -19,15 +20,27 @@ from cluster_core.columns.arrays import EMPTY, Array, compute
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Aggregate
-from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
+from cluster_core.cypher.runtime.context import (
+    BATCH,
+    BULKY,
+    PAUSE_AFTER,
+    ExecutionContext,
+    Keep,
+    emptying,
+)
+from cluster_core.cypher.runtime.expressions.kernels.limits import is_bounded
 from cluster_core.cypher.runtime.expressions.kernels.operands import EXACT_MAX, magnitude
+from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder, held_bytes
 from cluster_core.cypher.runtime.vectors import (
     Coded,
     Numbers,
     Objects,
+    Repeated,
     Scalar,
     Vector,
     integers,
+    is_nested,
+    is_null,
     narrowed,
 )
 from cluster_core.cypher.values import Datum
@@ -319,11 +332,85 @@ class _Extremes(_Numeric):
         return Numbers(values, counts == 0)
 
 
-_NUMERIC: Final = {"sum": _Sums, "avg": _Sums, "min": _Extremes, "max": _Extremes}
+class _Part(NamedTuple):
+    """Collected items, sorted by their groups."""
+
+    groups: Array
+    items: Vector
+    size_bytes: int
+
+
+class _Collections(_Accumulators):
+    """``collect``. Keeps the items as vectors, unless some come as Python objects."""
+
+    def __init__(self, run: ExecutionContext, keep: Keep, function: Aggregate, start: int) -> None:
+        super().__init__(run, keep, function, start)
+        self._parts: list[_Part] | None = []
+
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        (items,) = arguments
+        if is_null(items):
+            return
+        is_typed = type(items) not in (Objects, Repeated, Scalar)
+        if self._parts is None or not is_typed or not is_bounded(self._run, items):
+            await self._spill()
+            await self._add_objects(groups, count, items)
+            return
+        order = np.arange(len(groups)) if count == 1 else groups.argsort(kind="stable")
+        if (nulls := items.nulls()) is not None:
+            order = order[~nulls.take(order)]
+        if len(order):
+            items = items.take(order)
+            self._keep(size_bytes := held_bytes(items))
+            self._parts.append(_Part(groups.take(order), items, size_bytes))
+        await self._run.spend(20 + len(groups) // (50 if count == 1 else 10))
+
+    async def _spill(self) -> None:
+        parts, self._parts = (self._parts or [])[::-1], None
+        while parts:
+            groups, items, size_bytes = parts.pop()
+            self._keep(-size_bytes)
+            await self._add_objects(groups, int(groups[-1]) + 1, items)
+
+    async def _add_objects(self, groups: Array, count: int, items: Vector) -> None:
+        size = BATCH if is_nested(items) else len(items)
+        for begin in range(0, len(items), size):
+            places = np.arange(begin, min(begin + size, len(items)))
+            some = items if size >= len(items) else items.take(places)
+            await super().add(groups.take(places), count, [some])
+
+    async def results(self, begin: int, end: int) -> Vector:
+        if not self._parts:
+            return await super().results(begin, end)
+        run, passing = self._run, self._run.passing_bytes
+        with ListBuilder(run, end - begin) as builder:
+            for groups, items, size_bytes in self._parts:
+                low, high = groups.searchsorted([begin, end]).tolist()
+                if low < high:
+                    self._keep(-(size_bytes * (high - low) // len(groups)))
+                    await builder.add(groups[low:high] - begin, items.take(np.arange(low, high)))
+                await run.spend(3)
+            lists = await builder.finished()
+        run.passing_bytes = passing
+        self._keep(builder.size_bytes)
+        return lists
+
+    def freeing(self) -> Iterator[None]:
+        yield from emptying(self._parts or [])
+        yield from super().freeing()
+
+
+_STATES: Final = {
+    "sum": _Sums,
+    "avg": _Sums,
+    "min": _Extremes,
+    "max": _Extremes,
+    "collect": _Collections,
+}
 
 
 def state_of(function: Aggregate, start: int, run: ExecutionContext, keep: Keep) -> State:
     """Return an empty state. ``start`` is the call's offset in the text, for its errors."""
     if function.name == "count":
         return Counts(run, keep)
-    return _NUMERIC.get(function.name, _Accumulators)(run, keep, function, start)
+    return _STATES.get(function.name, _Accumulators)(run, keep, function, start)

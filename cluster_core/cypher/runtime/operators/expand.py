@@ -8,12 +8,25 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final
 
+import numpy as np
+
+from cluster_core.columns.arrays import EMPTY, spread
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.binder.bound_tree import NamedPath
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.property_values import are_short, key_bytes, lookup_key, values_key
-from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
+from cluster_core.cypher.runtime.context import (
+    BATCH,
+    READ_WORK,
+    BatchTooLong,
+    ExecutionContext,
+    Row,
+    Rows,
+)
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.kernels.limits import reserve
+from cluster_core.cypher.runtime.expressions.kernels.lists import chained
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.hops import (
     HOPS_AT_A_TIME,
@@ -27,7 +40,8 @@ from cluster_core.cypher.runtime.operators.hops import (
     with_nodes,
 )
 from cluster_core.cypher.runtime.operators.scans import paired
-from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage, batched
+from cluster_core.cypher.runtime.vectors import Lists, Nodes, Paths, Relationships, Vector
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.scan.plan import Direction
@@ -322,12 +336,46 @@ def _end_of(node: Node, chain: list[Relationship], direction: Direction) -> Node
 
 
 @dataclass
-class MakePaths(Stage):
+class MakePaths(BatchStage):
     paths: list[NamedPath]
 
-    async def feed(self, rows: Rows) -> Batches:
-        await make_paths(self.paths, self.run, rows)
+    async def accept(self, batch: Batch) -> Batches:
+        if type(batch) is ColumnBatch:
+            vectors = [await _path_vector(path, self.run, batch) for path in self.paths]
+            if None not in vectors:
+                for path, vector in zip(self.paths, vectors, strict=True):
+                    assert vector is not None
+                    batch.set(path.slot, vector)
+                yield batch
+                return
+        if len(batch) > BATCH:
+            raise BatchTooLong
+        await make_paths(self.paths, self.run, rows := batch.rows())
         yield rows
+
+
+async def _path_vector(path: NamedPath, run: ExecutionContext, batch: Batch) -> Vector | None:
+    """Like :func:`make_paths`, if all elements are entities of the column cache."""
+    firsts, links = batch.column(path.first), []
+    if type(firsts) is not Nodes:
+        return None
+    for link in map(batch.column, path.links):
+        lists = Lists.singletons(link) if type(link) is Relationships else link
+        if type(lists) is not Lists or type(lists.items) is not Relationships:
+            return None
+        links.append(lists)
+    if not await reserve(run, len(batch), sum(int(it.sizes.sum()) for it in links)):
+        return None
+    no_links = Lists.of(Relationships(EMPTY, firsts.view), np.zeros(len(batch), np.int64))
+    paths = Paths(firsts, chained(links or [no_links]))
+    if path.group is None:
+        return paths
+    position, length = path.group
+    elements = paths.relationships if position % 2 else paths.nodes()
+    sizes = paths.relationships.sizes // length
+    owners, repetitions = spread(np.zeros(len(batch), np.int64), sizes)
+    places = elements.starts.take(owners) + position // 2 + length * repetitions
+    return Lists.of(elements.items.take(places), sizes)
 
 
 async def make_paths(paths: list[NamedPath], run: ExecutionContext, rows: Rows) -> None:

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Final
 
 import numpy as np
 
+from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.operators import truth
-from cluster_core.cypher.runtime.batches import Batch, RowBatch
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.kernels.lists import chunk_rows, lists_of
 from cluster_core.cypher.runtime.grouping import Grouper
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
 from cluster_core.cypher.runtime.vectors import Objects, Scalar, Vector, truths
-from cluster_core.cypher.values import kind_of
+from cluster_core.cypher.values import Datum, kind_of
+
+_GROWTH: Final = 8
 
 
 def passing(batch: Batch, condition: Vector) -> Batch:
@@ -102,13 +107,41 @@ class Project(BatchStage):
 
 
 @dataclass
-class Unwind(Stage):
+class Unwind(BatchStage):
     source: Evaluator
     slot: int
+    size: int = BATCH
+    """The length of the next batch of vectors. It grows, since the consumer may stop early."""
+
+    def expressions(self) -> list[Evaluator]:
+        return [self.source]
+
+    def accept(self, batch: Batch) -> Batches:
+        is_short = type(batch) is RowBatch and len(batch) <= BATCH
+        return self.feed(batch.rows()) if is_short else self._on_columns(batch.columnar())
+
+    async def _on_columns(self, batch: ColumnBatch) -> Batches:
+        run = self.run
+        source = await self.source.vector(run, batch)
+        if (lists := await lists_of(run, source)) is None:
+            for rows in self._unwound(batch.rows(), source.values()):
+                yield rows
+            return
+        begin, end = 0, int(lists.sizes.sum())
+        while begin < end:
+            owners, items = lists.chunk(begin, min(self.size, chunk_rows(run, lists)))
+            begin, self.size = begin + len(owners), min(_GROWTH * self.size, VECTOR_ROWS)
+            output = batch.take(owners)
+            output.set(self.slot, items)
+            yield output
 
     async def feed(self, rows: Rows) -> Batches:
+        for batch in self._unwound(rows, await self.source.column(self.run, rows)):
+            yield batch
+
+    def _unwound(self, rows: Rows, lists: list[Datum]) -> Iterator[Rows]:
         batch: Rows = []
-        for row, items in zip(rows, await self.source.column(self.run, rows), strict=True):
+        for row, items in zip(rows, lists, strict=True):
             for item in (
                 items if type(items) in (list, range) else () if items is None else (items,)
             ):

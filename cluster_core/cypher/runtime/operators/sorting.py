@@ -25,6 +25,7 @@ from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.kernels.limits import count_of
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
 from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, BlockingStage
@@ -35,6 +36,7 @@ from cluster_core.cypher.runtime.vectors import (
     Strings,
     Vector,
     concatenated,
+    is_nested,
     narrowed,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES
@@ -122,6 +124,8 @@ class Sort(BatchStage, BlockingStage):
         run = self.run
         for key in keys:
             self.keep(_KEY_BYTES * len(key))
+            if is_nested(key):  # the sort key of each item
+                self.keep(3 * ITEM_BYTES * min(count_of(key), sum(map(len, key.children()))))
             for value in key.objects():
                 size = run.examine(value) if type(value) in BULKY else ITEM_BYTES
                 self.keep(size if type(value) is str or type(value) not in BULKY else 3 * size)

@@ -22,10 +22,13 @@ from cluster_core.cypher.runtime.vectors.flat import (
     Vector,
     concatenated,
     integers,
+    is_null,
     narrowed,
+    scattered,
     truths,
+    typed_values,
 )
-from cluster_core.cypher.runtime.vectors.nested import Lists, Maps, Paths
+from cluster_core.cypher.runtime.vectors.nested import Lists, Maps, Paths, is_nested
 from cluster_core.cypher.runtime.vectors.temporals import Temporals, temporals_of
 from cluster_core.cypher.runtime.vectors.texts import TextBuffer, Texts
 
@@ -48,7 +51,11 @@ __all__ = [
     "Vector",
     "concatenated",
     "integers",
+    "is_nested",
+    "is_null",
     "narrowed",
+    "scattered",
     "temporals_of",
     "truths",
+    "typed_values",
 ]

@@ -12,6 +12,7 @@ from typing import Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.properties import STRING_CHARACTERS_MAX
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.values import Datum
@@ -31,7 +32,9 @@ __all__ = [
     "is_null",
     "joined_nulls",
     "narrowed",
+    "scattered",
     "truths",
+    "typed_values",
 ]
 
 REPEATED_ROWS_MIN: Final = 64
@@ -76,6 +79,10 @@ class Vector(ABC):
     def objects(self) -> list[Datum]:
         """Return the Python objects that the vector itself keeps alive."""
         return []
+
+    def key_columns(self) -> list[Array] | None:
+        """Return integer arrays such that rows that agree in all of them have identical values."""
+        return None
 
     def weight_max(self, depth: int = 0) -> float:
         """Return an upper bound of each value's weight as an item, ``depth`` levels down.
@@ -123,6 +130,9 @@ class Scalar(Vector):
 
     def objects(self) -> list[Datum]:
         return [self.value]
+
+    def key_columns(self) -> list[Array]:
+        return []
 
 
 class Objects(Vector):
@@ -175,6 +185,9 @@ class Repeated(Vector):
     def objects(self) -> list[Datum]:
         return self.base.items
 
+    def key_columns(self) -> list[Array]:
+        return [self.indexes]
+
 
 class Numbers(Vector):
     """Integers, floats or booleans, as the array's type says. The data of a null is arbitrary."""
@@ -202,6 +215,10 @@ class Numbers(Vector):
 
     def joined(self, vectors: Sequence[Vector]) -> Vector | None:
         return _joined_numbers(vectors)
+
+    def key_columns(self) -> list[Array]:
+        data = self.data.view(np.int64) if self.data.dtype.kind == "f" else self.data
+        return [data] if self.mask is None else [data, self.mask]
 
     def weight_max(self, depth: int = 0) -> float:
         return ITEM_BYTES
@@ -243,6 +260,9 @@ class Coded(Vector):
             else:
                 return None
         return self.with_codes(np.concatenate(codes))
+
+    def key_columns(self) -> list[Array]:
+        return [self.codes]
 
 
 class Strings(Coded):
@@ -304,6 +324,15 @@ def narrowed(vector: Vector) -> Vector:
     return vector
 
 
+def typed_values(values: list[Datum]) -> Vector:
+    """Return a typed vector if possible. Long strings are left to closures, which yield."""
+    kinds = set(map(type, values)) - {NoneType}
+    if kinds != {str}:
+        return narrowed(Objects(values))
+    is_short = max(map(len, filter(None, values)), default=0) <= STRING_CHARACTERS_MAX
+    return Strings.of(values) if is_short else Objects(values)
+
+
 def integers(vector: Vector) -> Array:
     """Return the data of a vector of the runtime's own counts or indexes."""
     typed = narrowed(vector)
@@ -331,6 +360,13 @@ def concatenated(vectors: Sequence[Vector]) -> Vector:
     if (joined := _joined_plain(vectors) if typed is None else typed.joined(vectors)) is not None:
         return joined
     return Objects(list(chain.from_iterable(it.values() for it in vectors)))
+
+
+def scattered(vector: Vector, mask: Array) -> Vector:
+    """Return a vector with the values of ``vector`` where ``mask`` is true, and null elsewhere."""
+    if not len(vector):
+        return Scalar(None, len(mask))
+    return concatenated([Scalar(None, 1), vector]).take(mask.cumsum() * mask)
 
 
 def _joined_plain(vectors: Sequence[Vector]) -> Vector | None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import repeat
 from math import inf
 from typing import Final
 
 import numpy as np
 
+from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import EMPTY, Array, gather, spread
 from cluster_core.cypher.runtime.vectors.entities import Nodes, Relationships
 from cluster_core.cypher.runtime.vectors.flat import (
@@ -22,12 +23,14 @@ from cluster_core.cypher.runtime.vectors.flat import (
 from cluster_core.cypher.sizes import INNER_BYTES, ITEM_BYTES, weight
 from cluster_core.cypher.values import Datum, Path
 
-__all__ = ["Lists", "Maps", "Paths"]
+__all__ = ["Lists", "Maps", "Paths", "is_nested"]
 
 _DEPTH_MAX: Final = 8
 """Values that are nested more deeply are built as Python objects, which checks their depth."""
 _SHARED_ITEMS_MIN: Final = 32
-"""Rows that share a list of this size also share its Python object."""
+"""A repeated list of this size is converted to a Python object once, for all batches."""
+_KEYED_ITEMS_MAX: Final = 8
+"""Longer lists are identified by their range instead of their items."""
 
 
 class Lists(Vector):
@@ -45,13 +48,20 @@ class Lists(Vector):
         self.starts: Final = starts
         self.sizes: Final = sizes
         self.mask: Final = mask
-        self._shared: dict[tuple[int, int], list[Datum]] | None = None
-        """Set once rows repeat: the long lists made so far, by their range."""
+        self._shared: dict[tuple[int, int], list[Datum]] = {}
+        """The long repeated lists that :meth:`values` has made, by their range."""
 
     @classmethod
     def of(cls, items: Vector, sizes: Array, mask: Array | None = None) -> Lists:
         """Cut ``items`` into consecutive lists."""
         return cls(items, sizes.cumsum() - sizes, sizes, mask)
+
+    @classmethod
+    def singletons(cls, items: Vector) -> Lists:
+        """Return a list of each value, and null for null."""
+        nulls = items.nulls()
+        sizes = np.ones(len(items), np.int64) if nulls is None else (~nulls).astype(np.int64)
+        return cls(items, np.arange(len(items)), sizes, nulls)
 
     def __len__(self) -> int:
         return len(self.sizes)
@@ -59,12 +69,24 @@ class Lists(Vector):
     def take(self, indexes: Array) -> Lists:
         mask = None if self.mask is None else self.mask.take(indexes)
         taken = Lists(self.items, self.starts.take(indexes), self.sizes.take(indexes), mask)
-        if self._shared is None and len(indexes) > len(self):
-            self._shared = {}
         taken._shared = self._shared
-        if 2 * taken.sizes.sum() < len(self.items):  # a few rows must not keep all items alive
-            return Lists.of(taken.flattened()[1], taken.sizes, mask)
-        return taken
+        return taken.compacted()
+
+    def compacted(self) -> Lists:
+        """Drop the unused items if they are the majority: a few rows must not keep all alive."""
+        if 2 * self.sizes.sum() >= len(self.items):
+            return self
+        return Lists.of(self.flattened()[1], self.sizes, self.mask)
+
+    @property
+    def is_repeating(self) -> bool:
+        """True if rows share items, as after a join."""
+        return bool(self.sizes.sum() > len(self.items))
+
+    def range_keys(self) -> Array:
+        """Return an integer for each row that identifies its range, or that it is null."""
+        keys = pair_keys(self.starts, self.sizes)
+        return keys if self.mask is None else np.where(self.mask, -1, keys)
 
     def flattened(self) -> tuple[Array, Vector]:
         """Return the items of all rows in order, after the row of each.
@@ -74,19 +96,38 @@ class Lists(Vector):
         owners, places = spread(self.starts, self.sizes)
         return owners, self.items.take(places)
 
+    def chunk(self, begin: int, size: int) -> tuple[Array, Vector]:
+        """Return up to ``size`` entries of :meth:`flattened`, from ``begin``."""
+        ends = self.sizes.cumsum()
+        if not begin and ends[-1] <= size:
+            return self.flattened()
+        first, last = ends.searchsorted([begin, begin + size - 1], "right").tolist()
+        rows = slice(first, last + 1)
+        begins = ends[rows] - self.sizes[rows]
+        low, high = np.maximum(begins, begin), np.minimum(ends[rows], begin + size)
+        owners, places = spread(self.starts[rows] + low - begins, high - low)
+        return owners + first, self.items.take(places)
+
+    def chunks(self, size: int) -> Iterator[tuple[Array, Vector]]:
+        return (self.chunk(begin, size) for begin in range(0, self.sizes.sum(), size))
+
     def values(self) -> list[Datum]:
-        is_long = self.sizes >= _SHARED_ITEMS_MIN
-        sizes = np.where(is_long, 0, self.sizes)
-        flat, ends = self.items.take(spread(self.starts, sizes)[1]).values(), sizes.cumsum()
-        ranges = map(slice, (ends - sizes).tolist(), ends.tolist())
-        lists: list[Datum] = list(map(flat.__getitem__, ranges))
-        shared = {} if self._shared is None else self._shared
-        for row in is_long.nonzero()[0].tolist():
-            start, size = key = int(self.starts[row]), int(self.sizes[row])
-            if key not in shared:
-                shared[key] = self.items.take(np.arange(start, start + size)).values()
-            lists[row] = shared[key]
-        return _with_nulls(lists, self.mask)
+        if not self.is_repeating:
+            return _with_nulls(self._made(self.starts, self.sizes), self.mask)
+        _, firsts, ids = np.unique(self.range_keys(), return_index=True, return_inverse=True)
+        starts, sizes = self.starts.take(firsts), self.sizes.take(firsts)
+        is_long = sizes >= _SHARED_ITEMS_MIN
+        lists = self._made(starts, np.where(is_long, 0, sizes))
+        for index in is_long.nonzero()[0].tolist():
+            start, size = key = int(starts[index]), int(sizes[index])
+            if key not in self._shared:
+                self._shared[key] = self.items.take(np.arange(start, start + size)).values()
+            lists[index] = self._shared[key]
+        return _with_nulls(list(map(lists.__getitem__, ids.tolist())), self.mask)
+
+    def _made(self, starts: Array, sizes: Array) -> list[Datum]:
+        items, ends = self.items.take(spread(starts, sizes)[1]).values(), sizes.cumsum()
+        return list(map(items.__getitem__, map(slice, (ends - sizes).tolist(), ends.tolist())))
 
     def nulls(self) -> Array | None:
         return self.mask
@@ -117,6 +158,17 @@ class Lists(Vector):
 
     def children(self) -> Sequence[Vector]:
         return (self.items,)
+
+    def key_columns(self) -> list[Array] | None:
+        longest = int(self.sizes.max(initial=0))
+        inner = None if self.is_repeating or is_nested(self.items) else self.items.key_columns()
+        if inner is None or longest > _KEYED_ITEMS_MAX:
+            return [self.range_keys()] if self.is_repeating else None
+        columns = [self.sizes if self.mask is None else self.sizes - self.mask]
+        for position in range(longest):
+            places = np.where(position < self.sizes, self.starts + position, 0)
+            columns += [column.take(places) for column in inner]
+        return columns
 
     def weight_max(self, depth: int = 0) -> float:
         if depth == _DEPTH_MAX:
@@ -166,6 +218,14 @@ class Maps(Vector):
 
     def children(self) -> Sequence[Vector]:
         return list(self.entries.values())
+
+    def key_columns(self) -> list[Array] | None:
+        columns = [] if self.mask is None else [self.mask]
+        for vector in self.entries.values():
+            if (inner := vector.key_columns()) is None:
+                return None
+            columns += inner
+        return columns
 
     def weight_max(self, depth: int = 0) -> float:
         if depth == _DEPTH_MAX:
@@ -232,8 +292,16 @@ class Paths(Vector):
     def children(self) -> Sequence[Vector]:
         return self.relationships.children()
 
+    def key_columns(self) -> list[Array] | None:
+        columns = self.relationships.key_columns()
+        return None if columns is None else [self.firsts.codes, *columns]
+
     def weight_max(self, depth: int = 0) -> float:
         return 2 * self.relationships.weight_max(depth)
+
+
+def is_nested(vector: Vector) -> bool:
+    return type(vector) in (Lists, Maps, Paths)
 
 
 def _with_nulls(values: list[Datum], mask: Array | None) -> list[Datum]:

@@ -12,6 +12,8 @@ name                     operands
 a function, lower case   its arguments
 an operator, as written  its operands; the signs are ``unary -`` and ``unary +``
 ``.`` and ``[]``         the subject, and the key or index
+``[a..b]``               the list and the bounds; also ``[a..]`` and ``[..b]``
+``[,]``                  the items of a list literal
 =======================  ===========================================================
 
 At least one operand is not a constant. A kernel that takes long or allocates more than a few arrays

@@ -2,39 +2,63 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
 import numpy as np
 
+from cluster_core.columns.arrays import Array, gather
+from cluster_core.columns.key_lists import key_lists
+from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.expressions.kernels.limits import reserve
+from cluster_core.cypher.runtime.expressions.kernels.lists import lists_of
 from cluster_core.cypher.runtime.expressions.kernels.operands import (
     Table,
 )
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import (
+    Entities,
     Maps,
     Nodes,
+    Numbers,
     Objects,
+    Paths,
     Relationships,
-    Repeated,
     Scalar,
     Strings,
     Vector,
-    concatenated,
+    scattered,
+    typed_values,
 )
 
 __all__ = ["TABLE"]
 
 
-def _labels(vector: Vector) -> Vector | None:
+async def _labels(run: ExecutionContext, vector: Vector) -> Vector | None:
     if type(vector) is not Nodes:
         return None
-    kinds = vector.table.kind.take(vector.rows()).astype(np.int64)
-    ids, distinct = DenseIds().assign(kinds)
-    names = vector.table.kinds.names
-    return Repeated(
-        Objects([list(names[it]) if it else None for it in kinds[distinct].tolist()]), ids
-    )
+    kinds = gather(vector.table.kind, vector.rows())
+    return await _names(run, kinds, vector.table.kinds.names)
+
+
+async def _keys(run: ExecutionContext, vector: Vector) -> Vector | None:
+    if type(vector) is Maps:
+        codes = np.ones(len(vector), np.int64) if vector.mask is None else 1 - vector.mask
+        return await _names(run, codes, [(), tuple(vector.entries)])
+    if not isinstance(vector, Entities):
+        return None
+    return await _names(run, *await key_lists(vector.view, vector.table, vector.rows()))
+
+
+async def _names(
+    run: ExecutionContext, codes: Array, names: Sequence[tuple[str, ...]]
+) -> Vector | None:
+    """Return the list of names that each code stands for, and null for 0."""
+    ids, firsts = DenseIds().assign(codes)
+    distinct = codes.take(firsts)
+    lists = await lists_of(run, Objects([[*names[it]] if it else None for it in distinct.tolist()]))
+    return None if lists is None else lists.take(ids)
 
 
 def _type(vector: Vector) -> Vector | None:
@@ -49,21 +73,42 @@ def _end(sources: bool, vector: Vector) -> Vector | None:
 
 
 def _entry(maps: Vector, key: Vector) -> Vector | None:
-    if type(maps) is not Maps or type(key) is not Scalar or type(key.value) is not str:
+    if type(key) is not Scalar or type(name := key.value) is not str:
         return None
-    if (entry := maps.entries.get(key.value)) is None:
+    if type(maps) is Objects and {dict}.issuperset(map(type, maps.items)):
+        return typed_values([it.get(name) for it in maps.items])
+    if type(maps) is not Maps:
+        return None
+    if (entry := maps.entries.get(name)) is None:
         return Scalar(None, len(maps))
     if maps.mask is None:
         return entry
-    return concatenated([entry, Scalar(None, 1)]).take(
-        np.where(maps.mask, -1, np.arange(len(maps)))
-    )
+    return scattered(entry.take((~maps.mask).nonzero()[0]), ~maps.mask)
+
+
+async def _nodes(run: ExecutionContext, paths: Vector) -> Vector | None:
+    if type(paths) is not Paths:
+        return None
+    count = len(paths) + int(paths.relationships.sizes.sum())
+    return paths.nodes() if await reserve(run, len(paths), count) else None
+
+
+def _relationships(paths: Vector) -> Vector | None:
+    return paths.relationships if type(paths) is Paths else None
+
+
+def _length(paths: Vector) -> Vector | None:
+    return Numbers(paths.relationships.sizes, paths.nulls()) if type(paths) is Paths else None
 
 
 TABLE: Final[Table] = {
     ".": _entry,
     "[]": _entry,
     "labels": _labels,
+    "keys": _keys,
+    "nodes": _nodes,
+    "relationships": _relationships,
+    "length": _length,
     "type": _type,
     "startnode": partial(_end, True),
     "endnode": partial(_end, False),

@@ -13,7 +13,7 @@ from cluster_core.cypher.runtime.vectors import (
     narrowed,
 )
 
-__all__ = ["EXACT_MAX", "KINDS", "Kernel", "Table", "either", "magnitude", "operand_of"]
+__all__ = ["EXACT_MAX", "KINDS", "Kernel", "Operand", "Table", "either", "magnitude", "operand_of"]
 
 Kernel: TypeAlias = Callable[..., Vector | Awaitable[Vector | None] | None]
 """Takes the operands. A coroutine function takes the execution context before them."""

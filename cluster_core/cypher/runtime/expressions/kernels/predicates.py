@@ -31,7 +31,7 @@ from cluster_core.cypher.runtime.vectors import (
 from cluster_core.cypher.values import Node
 from cluster_core.graph.model.temporal import Date, DateTime, LocalDateTime
 
-__all__ = ["TABLE"]
+__all__ = ["TABLE", "equal"]
 
 _INSTANTS: Final = (Date, DateTime, LocalDateTime)
 
@@ -114,8 +114,10 @@ def _is_null(wanted: bool, vector: Vector) -> Vector:
     return Scalar(not wanted, len(vector)) if nulls is None else Numbers(nulls == wanted)
 
 
+equal: Final = partial(_compare, operator.eq)
+
 TABLE: Final[Table] = {
-    "=": partial(_compare, operator.eq),
+    "=": equal,
     "<>": partial(_compare, operator.ne),
     "<": partial(_compare, operator.lt),
     "<=": partial(_compare, operator.le),

@@ -1,0 +1,47 @@
+"""Key lists: the names of each row's properties, as a dictionary column decoded on demand."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.columns.table import Table
+from cluster_core.columns.view import GraphView
+
+__all__ = ["key_lists"]
+
+_LIST_BYTES: Final = 150
+_KEY_BYTES: Final = 60
+
+
+class _KeyColumn:
+    def __init__(self, capacity: int) -> None:
+        self.codes: Final[Array] = np.zeros(capacity, np.int32)
+        """0 for row 0, and for a row that is not decoded."""
+        self.lists: Final[list[tuple[str, ...]]] = [()]
+        self._known: dict[tuple[str, ...], int] = {}
+        self.size_bytes = 0
+
+    def code_of(self, keys: tuple[str, ...]) -> int:
+        code = self._known.setdefault(keys, len(self.lists))
+        if code == len(self.lists):
+            self.lists.append(keys)
+            self.size_bytes += _LIST_BYTES + _KEY_BYTES * len(keys) + sum(map(len, keys))
+        return code
+
+
+async def key_lists(
+    view: GraphView, table: Table, rows: Array
+) -> tuple[Array, list[tuple[str, ...]]]:
+    """Return a code for each row, which is 0 for row 0, and the keys that each code stands for."""
+    column = view.generation.derived_now((table, _KeyColumn), partial(_KeyColumn, table.capacity))
+    if len(missing := rows[(column.codes.take(rows) == 0) & (rows != 0)]):
+        async with aclosing(view.decoded(table, np.unique(missing))) as runs:
+            async for some, decoded in runs:
+                column.codes[some] = list(map(column.code_of, map(tuple, decoded)))
+                column.size_bytes += column.codes.itemsize * len(some)
+    return column.codes.take(rows).astype(np.int64), column.lists

@@ -1,0 +1,82 @@
+"""Limits of nested vectors, which keep them as safe to convert as Python values are to build.
+
+Rows and lists share child vectors, so a nested vector can stand for far more values than it holds.
+It is therefore counted as if nothing were shared. One that is beyond a limit is not an error: the
+values are then built as Python objects, which are weighed exactly, and yield in between.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.cypher.runtime.context import BATCH, BatchTooLong, ExecutionContext
+from cluster_core.cypher.runtime.vectors import Lists, Maps, Nodes, Paths, Relationships, Vector
+from cluster_core.cypher.sizes import ITEM_BYTES
+
+__all__ = ["ITEMS_PER_WORK", "admitted", "count_of", "is_bounded", "reserve", "values_max"]
+
+ITEMS_PER_WORK: Final = 50
+_VALUES_PER_BATCH_ROW: Final = 10
+_VECTORS_MAX: Final = 256
+"""The vectors that one value may consist of. Maps of maps would multiply them."""
+_COUNTS: Final[dict[type, int]] = {Nodes: 2, Relationships: 6}
+"""An entity counts as several values, because its objects are larger and take longer to make."""
+
+
+def values_max(run: ExecutionContext) -> int:
+    """Return the number of values that one nested vector may stand for."""
+    return _VALUES_PER_BATCH_ROW * run.batch_rows
+
+
+def count_of(vector: Vector) -> int:
+    """Return the number of values that ``vector`` stands for, at all levels."""
+    counts = _counts(vector)
+    return counts * len(vector) if isinstance(counts, int) else int(counts.sum())
+
+
+def _counts(vector: Vector) -> Array | int:
+    if type(vector) is Lists:
+        if isinstance(inner := _counts(vector.items), int):
+            return 1 + inner * vector.sizes
+        totals = np.concatenate([[0], inner.cumsum()])
+        ends = totals.take(vector.starts + vector.sizes, mode="clip")
+        counts: Array = 1 + ends - totals.take(vector.starts, mode="clip")
+        return counts
+    if type(vector) is Maps:
+        return 1 + sum(map(_counts, vector.entries.values()))
+    if type(vector) is Paths:
+        return _counts(vector.relationships) + _COUNTS[Nodes] * (1 + vector.relationships.sizes)
+    return _COUNTS.get(type(vector), 1)
+
+
+async def reserve(run: ExecutionContext, rows: int, count: int) -> bool:
+    """Account for ``count`` values that are about to be made for ``rows`` rows.
+
+    If they are too many, it raises BatchTooLong for a long batch, and returns False for another.
+    """
+    if count > values_max(run):
+        if rows > BATCH:
+            raise BatchTooLong
+        return False
+    run.take(passing=ITEM_BYTES * count)
+    await run.spend(count // ITEMS_PER_WORK)
+    return True
+
+
+def is_bounded(run: ExecutionContext, vector: Vector, times: int = 1) -> bool:
+    """Return True if it is certain that a list may have ``times`` items of ``vector``."""
+    parts = [vector]
+    for part in parts:  # visits the appended children too
+        parts += part.children()
+        if len(parts) > _VECTORS_MAX:
+            return False
+    return ITEM_BYTES + times * vector.weight_max() <= run.limits.cypher_value_bytes_max
+
+
+async def admitted(run: ExecutionContext, vector: Vector) -> Vector | None:
+    """Return a new vector that shares its children with others, if it is within the limits."""
+    fits = is_bounded(run, vector) and await reserve(run, len(vector), count_of(vector))
+    return vector if fits else None
