@@ -66,7 +66,7 @@ class GraphView:
         self.edges: Final = generation.edges
         self.timestamp: Final = timestamp
         self.spend: Final = spend
-        self.reads: Final = ReadRecorder(generation, log)
+        self.reads: Final = ReadRecorder(generation, timestamp, log)
         self.batch_rows = generation.batch_rows
         self.scanned = 0
         """The number of entities and adjacency entries read so far."""

@@ -1,15 +1,16 @@
 """Entry point of the Cypher engine: statement preparation and the plan cache.
 
 A statement is parsed and bound once, cached by its text, and planned again when the statistics
-change. A read-only statement has two plans: one reads the store, and its estimated cost decides how
-long the statement waits for the column cache; the other reads the cache.
+change. It has two plans: one reads the store, and its estimated cost decides whether and how long
+the statement waits for the column cache; the other reads the cache, up to the first write.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Hashable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, closing
 from functools import partial
@@ -110,7 +111,8 @@ class _QueryProgram:
         self._query, self._info = bind_statement(query)
         self.review = review(query, self._info, text)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
-        self._planned: dict[bool, tuple[GraphStatistics | None, Plan]] = {}
+        self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
+        """The latest plan for the cache, and for the store with each level of statistics."""
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
         self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
         self.reads_files = self._info.reads_files and mode != "explain"
@@ -137,7 +139,7 @@ class _QueryProgram:
         if self._mode == "explain":
             stats = await self._statistics(store)
             plan = await self._plan(stats)
-            if self._wants_columns(store, plan):
+            if await self._cost_for_cache(store, stats, plan) is not None:
                 plan = await self._cached_plan(store, stats)
             return Table(
                 columns=columns,
@@ -150,8 +152,8 @@ class _QueryProgram:
         plan = await self._plan(stats)
         run = ExecutionContext(store, parameters, function_context, governor, self.limits)
         run.prepare = _prepare_dynamic
-        if self._wants_columns(store, plan):
-            run.view = await store.columns(plan.cost, plan.properties, run.spend)
+        if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
+            run.view = await store.columns(cost, plan.properties, run.spend)
         if run.view is not None:
             run.view.limit_batches(run.batch_rows)
             run.store = cast("Store", CachedStore(store, run.view))
@@ -214,20 +216,30 @@ class _QueryProgram:
             return await store.graph_stats(self._labels, self._types)
         return None
 
-    def _wants_columns(self, store: Store, plan: Plan) -> bool:
-        return not self._query.writes and store.wants_columns(plan.cost)
+    async def _cost_for_cache(
+        self, store: Store, stats: GraphStatistics | None, plan: Plan
+    ) -> float | None:
+        """Return the cost that the cache would save, or None if it should not be tried."""
+        if not self._query.writes:
+            return plan.cost if store.wants_columns(plan.cost) else None
+        if stats is None and plan.cost > 0 and store.wants_cached_prefix(math.inf):
+            # The plan may scan. The indexes alone show a lookup by key, which needs no samples.
+            indexes = store.ready_indexes([*self._labels, *self._types])
+            if (plan := await self._plan(GraphStatistics({}, {}, indexes))).cost > 0:
+                plan = await self._plan(await store.graph_stats(self._labels, self._types))
+        return plan.cost if store.wants_cached_prefix(plan.cost) else None
 
     async def _cached_plan(self, store: Store, stats: GraphStatistics | None) -> Plan:
-        counted = stats and stats._replace(cached=store.cache_statistics())
-        return await self._plan(counted, cached=True)
+        stats = stats or await store.graph_stats(self._labels, self._types)
+        return await self._plan(stats._replace(cached=store.cache_statistics()), cached=True)
 
     async def _plan(self, stats: GraphStatistics | None, *, cached: bool = False) -> Plan:
         """Return a plan. It depends only on the text and the statistics, not on earlier runs."""
-        planned = self._planned.get(cached)
+        planned = self._planned.get(key := (cached, stats and bool(stats.nodes)))
         if planned is None or planned[0] != stats:
             work = partial(plan_statement, self._query, self._info, self.text, stats, cached=cached)
             characters = len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs
-            planned = self._planned[cached] = stats, await _in_thread_if_long(characters, work)
+            planned = self._planned[key] = stats, await _in_thread_if_long(characters, work)
         return planned[1]
 
 

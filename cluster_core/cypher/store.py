@@ -193,6 +193,10 @@ class Store(Protocol):
         """
         ...
 
+    def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
+        """Return the indexes of :meth:`graph_stats` for these labels and types."""
+        ...
+
     def discard_statistics(self, label: str | None) -> None:
         """Make this server sample a label and type again, or all of them."""
         ...
@@ -211,6 +215,10 @@ class Store(Protocol):
         """Return True if a read-only statement should try the cache."""
         ...
 
+    def wants_cached_prefix(self, saving: float) -> bool:
+        """Return True if the clauses before a statement's first write should try the cache."""
+        ...
+
     def cache_statistics(self) -> CacheStatistics | None:
         """Return the cache's statistics, if it has been built."""
         ...
@@ -220,6 +228,10 @@ class Store(Protocol):
 
         ``names`` are the properties that the statement reads.
         """
+        ...
+
+    def intern(self, value: Datum) -> Datum:
+        """Return ``value`` with the cache's elements replaced by this store's, for writing."""
         ...
 
     # Lookups. The elements returned are loaded.

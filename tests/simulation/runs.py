@@ -266,7 +266,7 @@ def run(
     try:
         with (
             few_ids(ids),
-            eager_cache() if cached_readers else nullcontext(),
+            eager_cache(for_writes=True) if cached_readers else nullcontext(),
             eager_search() if search_clients else nullcontext(),
             low_thresholds() if large_statements else nullcontext(),
         ):

@@ -95,6 +95,9 @@ class _Branch:
         for clause in clauses:
             if _ends(clause) and clause is not clauses[-1]:
                 raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
+            if place == "statement" and not self.info.writes:
+                self.info.prefix_clauses = len(self.clauses)
+                self.info.prefix_uses = len(self.info.uses)
             if isinstance(clause, tree.Command):
                 self._command(clause, clauses)
             elif not isinstance(clause, tree.Finish):

@@ -42,6 +42,9 @@ class StatementInfo:
     """
     writes: int = 0
     """The number of updating clauses."""
+    prefix_clauses: int = 0
+    prefix_uses: int = 0
+    """The numbers of clauses and of ``uses`` before the first clause that writes."""
     writes_in_transactions: int = 0
     has_element_parameters: bool = False
     """Parameters may contain nodes and relationships, as those from a procedure do."""

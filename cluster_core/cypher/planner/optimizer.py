@@ -82,6 +82,14 @@ class Move:
     rows: float
     """The estimated number of rows left after the predicates that become applicable."""
 
+    @property
+    def is_point_read(self) -> bool:
+        """True for a lookup by CID or by a unique key."""
+        what = self.what
+        if not isinstance(what, Find):
+            return False
+        return what.how == "cid" or (what.by_index is not None and what.by_index.unique)
+
 
 def best_order(pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool) -> list[Move]:
     """Return the cheapest order. With ``seeks``, use seeks even for constant values."""

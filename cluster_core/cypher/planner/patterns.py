@@ -108,7 +108,9 @@ class _GraphPlanner:
         share = (
             1.0 if wanted is None or not moves else wanted * builder.rows / max(moves[-1].rows, 1)
         )
-        builder.statement.cost += sum(move.cost for move in moves) * min(max(share, 0.01), 1.0)
+        share = min(max(share, 0.01), 1.0)
+        builder.statement.cost += share * sum(it.cost for it in moves if it.is_point_read)
+        builder.statement.count_scan(share * sum(it.cost for it in moves if not it.is_point_read))
         self._settle(builder.rows)
         for move in moves:
             builder.rows = move.found
@@ -247,7 +249,7 @@ class _GraphPlanner:
 
     def _count(self, find: Find) -> bool:
         statement = self.builder.statement
-        statement.cost += STORE_COSTS.scan + statement.estimates.count(_of(find), find.labels)
+        statement.count_scan(STORE_COSTS.scan + statement.estimates.count(_of(find), find.labels))
         expressions = [it.condition.expression for it in find.compared]
         condition = conjunction(expressions, self.builder) if expressions else None
         self.supply = Supply(True, times := statement.slot())

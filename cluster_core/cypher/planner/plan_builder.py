@@ -46,6 +46,8 @@ class Statement:
     """The names of the properties that expressions read."""
     cost: float = 0.0
     """The estimated cost of all patterns, in the optimizer's unit."""
+    scan_cost: float = 0.0
+    """The part of ``cost`` that is expected on average, without lookups by key or by CID."""
     hops: int = 0
     has_order: bool = False
     """An operator planned so far produces its rows in an order that the client may rely on."""
@@ -54,6 +56,10 @@ class Statement:
     def is_cached(self) -> bool:
         """The plan reads the column cache."""
         return self.estimates.is_cached
+
+    def count_scan(self, cost: float) -> None:
+        self.cost += cost
+        self.scan_cost += cost
 
     def count_hop(self, link: Link) -> None:
         """Add a least cost for an expansion. Estimates are averages, and far too low at hubs."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from dataclasses import dataclass
 from functools import partial
@@ -28,6 +29,7 @@ from cluster_core.cypher.planner.projections import (
     plan_projection,
 )
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
+from cluster_core.cypher.runtime.cached.materialize import Materialize
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.expressions import evaluators
@@ -49,6 +51,8 @@ __all__ = ["Plan", "plan_statement"]
 _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
 """The estimate for a CSV file, which planning does not open."""
+_MATERIALIZE_COST: Final = 12
+"""Turning a cached row into objects costs a little more than reading it in a scan of the store."""
 _UNBOUNDED: Final = (
     *(scans.Scan, Trails, Reach),
     *(CachedScan, CachedTrails, CachedReach),
@@ -64,7 +68,10 @@ class Plan:
     width: int
     """The number of slots in a row."""
     cost: float
-    """The estimated cost of its patterns. For a plan that reads the store it is in microseconds."""
+    """The estimated cost of its patterns. For a plan that reads the store it is in microseconds.
+
+    If the statement writes, it is only what the column cache would save, and may be negative.
+    """
     properties: tuple[str, ...]
 
 
@@ -76,7 +83,7 @@ def plan_statement(
     *,
     cached: bool = False,
 ) -> Plan:
-    """Plan a statement. With ``cached``, its access operators read the column cache."""
+    """Plan a statement. With ``cached``, it reads the column cache until it first writes."""
     formatter, uses = ExplainFormatter(text, info.names), Counter(info.uses)
     width = len(info.names)
     builder = PlanBuilder(
@@ -91,9 +98,34 @@ def plan_statement(
         ),
         feeds_writes=query.writes,
     )
-    _query(query, builder, _demand_at_end(query))
     statement = builder.statement
-    return Plan(builder.operators, statement.width, statement.cost, tuple(statement.properties))
+    if query.writes and len(query.branches) == 1 and info.prefix_clauses:
+        cost = _around_first_write(query, info, builder, graph_stats)
+    else:
+        _query(query, builder, _demand_at_end(query))
+        cost = -math.inf if query.writes else statement.cost
+    return Plan(builder.operators, statement.width, cost, tuple(statement.properties))
+
+
+def _around_first_write(
+    query: bound_tree.Query,
+    info: StatementInfo,
+    builder: PlanBuilder,
+    graph_stats: GraphStatistics | None,
+) -> float:
+    """Plan the reading prefix, and the rest for the store. Return what the cache would save."""
+    statement, (clauses,) = builder.statement, query.branches
+    prefix, rest = joined(clauses[: info.prefix_clauses]), joined(clauses[info.prefix_clauses :])
+    demands = demands_on(prefix + rest, _demand_at_end(query), statement.dependencies)
+    _in_turn(prefix, demands[: len(prefix)], builder)
+    saving = statement.scan_cost - _MATERIALIZE_COST * builder.rows if statement.cost else -math.inf
+    if statement.is_cached:
+        unused = frozenset(range(len(info.names))).difference(info.uses[info.prefix_uses :])
+        stage = partial(Materialize, unused, info.writes_in_transactions > 0)
+        builder.add("Materialize", "", stage)
+        statement.estimates = Estimates(graph_stats and graph_stats._replace(cached=None))
+    _in_turn(rest, demands[len(prefix) :], builder)
+    return saving
 
 
 def _demand_at_end(query: bound_tree.Query) -> Demand:
@@ -119,8 +151,14 @@ def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Sup
 
 
 def _clauses(clauses: list[bound_tree.Clause], builder: PlanBuilder, last: Demand) -> Supply:
-    supply, clauses = Supply(), joined(clauses)
-    demands = demands_on(clauses, last, builder.statement.dependencies)
+    clauses = joined(clauses)
+    return _in_turn(clauses, demands_on(clauses, last, builder.statement.dependencies), builder)
+
+
+def _in_turn(
+    clauses: list[bound_tree.Clause], demands: list[Demand], builder: PlanBuilder
+) -> Supply:
+    supply = Supply()
     for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
         supplied, supply = supply, Supply()
         if isinstance(clause, bound_tree.Projection):
@@ -328,7 +366,7 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     if procedure.scans_graph:
         estimates = builder.statement.estimates
         nodes, edges = estimates.count("nodes"), estimates.count("edges")
-        builder.statement.cost += inner.rows * graph_scan_cost(nodes, edges)
+        builder.statement.count_scan(inner.rows * graph_scan_cost(nodes, edges))
         inner.rows *= nodes
     else:
         inner.rows *= LIST_ITEMS if procedure.gives else 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 import pytest
 
@@ -12,12 +13,17 @@ from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.read import version_source
 from cluster_core.coordinator.statements.execution import store
 
-__all__ = ["eager_cache"]
+__all__ = ["ANY_SAVING", "eager_cache"]
+
+ANY_SAVING: Final = -1e30
+"""Every writing statement that first reads the graph saves more than this."""
 
 
 @contextmanager
-def eager_cache(patience_s: float = 0.05) -> Iterator[None]:
+def eager_cache(patience_s: float = 0.05, *, for_writes: bool = False) -> Iterator[None]:
     """Send every read-only statement to the cache, for which it waits ``patience_s``.
+
+    With ``for_writes``, writing statements read it too, unless they run speculatively.
 
     Tails are short, so generations are replaced often. Partitions take several pages, and readers
     run while versions are appended.
@@ -25,6 +31,8 @@ def eager_cache(patience_s: float = 0.05) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store, "CACHED_COST_MIN", 0)
         patch.setattr(store, "TRACKED_COST_MIN", 0)
+        if for_writes:
+            patch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
         patch.setattr(store, "PATIENCE_S_MIN", patience_s)
         patch.setattr(builder, "TAIL_ROWS_MIN", 32)
         patch.setattr(version_source, "PAGE_VERSIONS", 3)

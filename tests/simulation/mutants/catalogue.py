@@ -9,6 +9,7 @@ from typing import Final
 from tests.simulation.mutants import (
     of_backups,
     of_cache,
+    of_cached_writes,
     of_causal_reads,
     of_column_cache,
     of_constraints,
@@ -79,6 +80,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_upgrades.MUTANTS,
     *of_cache.MUTANTS,
     *of_column_cache.MUTANTS,
+    *of_cached_writes.MUTANTS,
     *of_search.MUTANTS,
     *of_moves.MUTANTS,
     *of_disaster_recovery.MUTANTS,

@@ -24,7 +24,7 @@ __all__ = ["MUTANTS"]
 AREA = "Column cache"
 
 
-def _nothing(*_: object) -> None:
+def _nothing(*_: object, **__: object) -> None:
     return None
 
 

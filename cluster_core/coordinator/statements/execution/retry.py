@@ -70,6 +70,10 @@ PAUSE_S: Final = 0.002
 """The longest backoff after the first conflict. It doubles with each further conflict."""
 PAUSE_S_MAX: Final = 0.05
 """A backoff much longer than an attempt would let newly arrived statements starve this one."""
+CACHED_ATTEMPTS: Final = 3
+"""After so many failed validations in a row, one attempt reads the store. The cache's read set may
+be the wider one, and must not starve a statement whose own reads stay valid.
+"""
 
 
 def conflict(cause: KotobaError | None = None) -> Conflict:
@@ -213,6 +217,7 @@ class RetryLoop:
     ) -> tuple[T, TransactionItem | None] | None:
         store.snapshot_reader.begin(self.deadline)
         store.snapshot_reader.oldest = self._locks.newest
+        store.may_cache_prefix = self._outdated % (CACHED_ATTEMPTS + 1) < CACHED_ATTEMPTS
         snapshot_due = in_ms(self._context.limits.timeout_ms)
         store.report_to(self.activity)
         try:

@@ -80,6 +80,10 @@ partitions and the intents that it touches, while the cache waits for all.
 """
 TRACKED_COST_MIN: Final = 1_000
 """The same in a transaction that may write, where the cache's read set is the wider one."""
+PREFIX_SAVING_MIN: Final = 5_000
+"""The cost that the cache must save a statement that writes. Such a statement cannot run
+speculatively, and searches in all partitions where lookups by key might have involved only one.
+"""
 COST_S: Final = 3e-6
 """The time that a unit of the optimizer's cost takes on the store, in a typical scan or join."""
 PATIENCE_S_MIN: Final = 0.05
@@ -109,6 +113,7 @@ class SnapshotStore:
         self.activity: Activity | None = None
         self.is_repeatable = True
         """False once the current statement has read a file or created an index."""
+        self.may_cache_prefix = True
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
@@ -165,6 +170,9 @@ class SnapshotStore:
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
         return GraphStatistics(nodes, edges, self._schema.ready([*labels, *types]))
 
+    def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
+        return self._schema.ready(labels)
+
     def discard_statistics(self, label: str | None) -> None:
         self._context.sampler.discard(label)
 
@@ -186,6 +194,14 @@ class SnapshotStore:
         least = CACHED_COST_MIN if self.snapshot_reader.read_tracker is None else TRACKED_COST_MIN
         return cost >= least and not self.changes.touched and self._context.columns.is_enabled
 
+    def wants_cached_prefix(self, saving: float) -> bool:
+        return (
+            saving >= PREFIX_SAVING_MIN
+            and self.may_cache_prefix
+            and not (self.snapshot_reader.will_speculate or self.changes.touched)
+            and self._context.columns.is_enabled
+        )
+
     def cache_statistics(self) -> CacheStatistics | None:
         generation = self._context.columns.latest
         return None if generation is None else generation.statistics()
@@ -203,6 +219,19 @@ class SnapshotStore:
         log = reader.read_log()
         reader.read_through(view := GraphView(generation, point.timestamp, names, spend, log))
         return view
+
+    def intern(self, value: Datum) -> Datum:
+        return with_elements(value, self._interned)
+
+    def _interned(self, element: Element) -> Element:
+        if element.deleted or is_new(element):
+            return element
+        if element.record is not None:
+            return self._elements.of(element.record)
+        if not isinstance(element, Relationship):
+            return self.node(element.id)
+        source, target = self.node(element.source.id), self.node(element.target.id)
+        return self.relationship(element.id, element.type, source, target)
 
     # Reading.
 

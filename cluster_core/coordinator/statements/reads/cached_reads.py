@@ -1,47 +1,100 @@
-"""Read set of cached reads: turns a transaction's read log into entries of the read tracker."""
+"""Read set of cached reads: turns a transaction's read log into entries of the read tracker.
+
+Reads are listed one by one while the read set has room. The largest classes are widened to
+predicate reads of their labels or types instead, which leave the rest of the graph free to change.
+"""
 
 from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from itertools import chain
+from typing import Final
 
 import numpy as np
 
 from cluster_core.columns.arrays import Array
-from cluster_core.columns.read_log import ReadLog
+from cluster_core.columns.read_log import EntityClass, Lists, ReadLog
 from cluster_core.columns.table import as_ids
+from cluster_core.columns.traversal import SIDES
 from cluster_core.common.types import partition_of
-from cluster_core.coordinator.statements.reads.read_tracker import LISTED_MAX, ReadTracker
+from cluster_core.coordinator.statements.reads.read_tracker import PREDICATES_MAX, ReadTracker
 from cluster_core.graph.model.records import EDGE, VERTEX
 
 __all__ = ["track_log"]
 
-
-def track_log(log: ReadLog, tracker: ReadTracker, partition_count: int) -> None:
-    for of_vertices, labels, where in log.searches:
-        tracker.search(VERTEX if of_vertices else EDGE, labels, where)
-    for key, arrays in log.ids.items():
-        ids = _distinct(arrays)
-        if not isinstance(key, int):
-            direction, types = key
-            if ids is not None:
-                tracker.edges_of(as_ids(ids), direction, types)
-                continue
-            for labels in [()] if types is None else [(it,) for it in types]:
-                tracker.search(EDGE, labels, None)
-        elif ids is None:
-            tracker.search(key, (), None)
-        else:
-            names, homes = (ids, ids) if key == VERTEX else ids.T
-            partitions = [partition_of(it, partition_count) for it in as_ids(homes)]
-            tracker.entities(key, zip(as_ids(names), partitions, strict=True))
+_LABEL_SETS_MAX: Final = 4
+"""More label sets are widened to their common labels, as a read set has few predicate reads."""
 
 
-def _distinct(arrays: list[Array] | None) -> Array | None:
-    """Return the distinct ids or rows of ids, or None if they are too many to list."""
-    if arrays is None:
-        return None
+def track_log(log: ReadLog, tracker: ReadTracker, partition_count: int, listed_max: int) -> None:
+    """``listed_max`` is the read set's limit on each of vertices, edges and adjacency lists."""
+    whole = [key for key, arrays in log.ids.items() if arrays is None]
+    widened = _fewest([it for key in whole for it in _classes_of(key)])
+    read = [
+        (key, _distinct(arrays))
+        for key, arrays in log.ids.items()
+        if arrays and not all(_is_covered(it, widened) for it in _classes_of(key))
+    ]
+    for key, ids in sorted(read, key=lambda it: len(it[1])):
+        if not _list(key, ids, tracker, partition_count, listed_max):
+            widened += _classes_of(key)
+    for kind, labels in (widened := _fewest(widened)):
+        tracker.search(kind, labels, None)
+    for searched, where in log.searches:
+        if not _is_covered(searched, widened):
+            tracker.search(*searched, where)
+
+
+def _list(
+    key: EntityClass | Lists, ids: Array, tracker: ReadTracker, partition_count: int, most: int
+) -> bool:
+    """Enter the reads one by one. Return False, and enter none, if they are too many."""
+    if isinstance(key, EntityClass):
+        if len(ids) > tracker.room(key.kind, most):
+            return False
+        names, homes = (ids, ids) if key.kind == VERTEX else ids.T
+        partitions = [partition_of(it, partition_count) for it in as_ids(homes)]
+        tracker.entities(key.kind, zip(as_ids(names), partitions, strict=True))
+        return True
+    direction, types = key
+    if len(ids) * len(SIDES[direction]) * len(_classes_of(key)) > tracker.room(None, most):
+        return False
+    tracker.edges_of(as_ids(ids), direction, types)
+    return True
+
+
+def _classes_of(key: EntityClass | Lists) -> list[EntityClass]:
+    """Return the classes that hold all entities that reads under ``key`` may find."""
+    if isinstance(key, EntityClass):
+        return [key]
+    types = key[1]
+    return [EntityClass(EDGE, ())] if types is None else [EntityClass(EDGE, (it,)) for it in types]
+
+
+def _is_covered(read: EntityClass, widened: Collection[EntityClass]) -> bool:
+    return any(it.kind == read.kind and {*read.labels}.issuperset(it.labels) for it in widened)
+
+
+def _fewest(classes: list[EntityClass]) -> list[EntityClass]:
+    """Return a few classes that cover ``classes``."""
+    left, chosen = sorted(set(classes), key=lambda it: (len(it.labels), it)), list[EntityClass]()
+    while left:
+        widest, label_sets = left[0], [it.labels for it in left if it.kind == VERTEX]
+        if len(chosen) >= PREDICATES_MAX:
+            widest = EntityClass(widest.kind, ())
+        elif len(label_sets) > _LABEL_SETS_MAX and all(label_sets):
+            widest = EntityClass(VERTEX, (Counter(chain(*label_sets)).most_common(1)[0][0],))
+        chosen.append(widest)
+        left = [it for it in left if not _is_covered(it, [widest])]
+    return chosen
+
+
+def _distinct(arrays: list[Array]) -> Array:
+    """Return the distinct ids or rows of ids."""
     ids = np.concatenate(arrays)
     if ids.ndim == 1:
-        ids = np.unique(ids)
-    else:  # np.unique is slow for rows. This may leave duplicates among equal edge ids.
-        ids = ids.take(ids[:, 0].argsort(kind="stable"), axis=0)
-        ids = np.concatenate([ids[:1], ids[1:][(ids[1:] != ids[:-1]).any(axis=1)]])
-    return ids if len(ids) <= LISTED_MAX else None
+        return np.unique(ids)
+    # np.unique is slow for rows. This may leave duplicates among equal edge ids.
+    ids = ids.take(ids[:, 0].argsort(kind="stable"), axis=0)
+    return np.concatenate([ids[:1], ids[1:][(ids[1:] != ids[:-1]).any(axis=1)]])

@@ -76,15 +76,24 @@ class ReadTracker:
         self._list_labels: dict[str | None, None] = {}
         """The labels of all adjacency lists that were read. None stands for every label."""
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
-        self._deferred: list[Callable[[], None]] = []
+        self._deferred: list[Callable[[int], None]] = []
 
     @property
     def has_searched(self) -> bool:
-        return bool(self._predicates)
+        """True after a scan, and after a statement that was large enough for the column cache."""
+        return bool(self._predicates or self._deferred)
 
-    def defer(self, record: Callable[[], None]) -> None:
-        """Call ``record``, which records more reads, only if the read set is asked for."""
+    def defer(self, record: Callable[[int], None]) -> None:
+        """Call ``record``, which records more reads, only if the read set is asked for.
+
+        It gets the limit to pass to :meth:`room`.
+        """
         self._deferred.append(record)
+
+    def room(self, kind: int | None, listed_max: int) -> int:
+        """Return how many more entities of ``kind``, or else adjacency lists, may be listed."""
+        listed = self._lists if kind is None else self._entries[kind]
+        return min(LISTED_MAX, listed_max - listed.count)
 
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
         """Record point reads, whether or not they found an entity."""
@@ -172,9 +181,9 @@ class ReadTracker:
 
         A predicate read applies to all partitions.
         """
-        while self._deferred:
-            self._deferred.pop(0)()
         most = max(LISTED_MAX, LISTED_PER_CHANGE * changes)
+        while self._deferred:
+            self._deferred.pop(0)(most)
         for kind in (VERTEX, EDGE):
             if self._entries[kind].count > most:
                 self._cover_all(kind)

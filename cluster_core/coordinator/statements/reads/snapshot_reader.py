@@ -199,6 +199,11 @@ class SnapshotReader:
         return 0 if self.snapshot is None else self.snapshot.point.timestamp
 
     @property
+    def will_speculate(self) -> bool:
+        """Like :attr:`is_speculative`, also before the first read."""
+        return self._speculation is not None
+
+    @property
     def is_speculative(self) -> bool:
         """True if something was read from a snapshot that may be stale (``speculation.py``)."""
         return self.snapshot is not None and self.snapshot.is_speculative

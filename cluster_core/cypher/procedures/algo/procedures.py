@@ -82,7 +82,7 @@ async def _load(call: Invocation, selection: Selection) -> Subgraph:
     """Read from the column cache if it can serve the transaction, and otherwise from the store."""
     if call.view is not None:
         return await cached_subgraph(call, selection, call.view)
-    store = call.store  # the plan reads the store, as that of a statement that writes always does
+    store = call.store  # the plan reads the store, as it does from the first write on
     stats = await store.graph_stats((), ())
     cost = graph_scan_cost(stats.nodes[None].count, stats.edges[None].count)
     view = await store.columns(cost, (), call.spend) if store.wants_columns(cost) else None

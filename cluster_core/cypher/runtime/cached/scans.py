@@ -95,6 +95,12 @@ def _are_exact(keys: list[Datum]) -> bool:
     return all(type(it) is not float or abs(it) < _EXACT_FLOAT_MAX for it in keys)
 
 
+def _among(name: str, keys: list[Datum]) -> Comparison | None:
+    """Return a predicate that holds for every node with one of the ``keys``, if they are exact."""
+    sought = [it for it in keys if it is not None]
+    return Comparison(name, "in", sought) if _are_exact(sought) else None
+
+
 def _range_of(comparisons: Sequence[Comparison], name: str) -> tuple[float, float] | None:
     """Return inclusive bounds for a property, if it is compared with numbers."""
     bounds: tuple[list[float], list[float]] = ([], [])
@@ -139,7 +145,8 @@ class CachedScan(BatchStage):
                     for rows in paired(self.slot, [(row.rows()[0], stored)]):
                         yield rows
                 continue
-            self.run.graph.reads.search(search.of == "nodes", search.labels, where)
+            values = sum(len(it.value) for it in comparisons if type(it.value) is list)
+            self.run.graph.reads.search(search.of == "nodes", search.labels, where, values)
             columns = part.columnar()
             if self.exact is not None:
                 is_exact &= len(comparisons) == 1 and lookup is not None and _are_exact(lookup[1])
@@ -217,6 +224,7 @@ class CachedScan(BatchStage):
             output = rows.take(owners.repeat(len(numbers)))
             paired_with = numbers if len(owners) == 1 else np.tile(numbers, len(owners))
             output.set(self.slot, kind(paired_with, self.run.graph))
+            self.run.graph.reads.candidates(paired_with)
             yield output
 
 
@@ -308,13 +316,15 @@ class CachedSeek(Seek):
                 async for output in outputs:
                     yield output
             return
-        view.reads.search(True, self.labels, None)
         (owners, keys), rows = keyed, batch.columnar()
+        if view.reads.is_logging:
+            view.reads.search(True, self.labels, _among(self.names[0], keys), len(keys))
         index = await view.index(self.labels, self.names[0])
         for some in _runs_of_one_type(keys) if self.in_order else [slice(0, len(keys))]:
             for places, numbers in _equal_to(view, index, keys[some], view.sizes()):
                 found = rows.take(owners[some].take(places))
                 found.set(self.slot, Nodes(numbers, view))
+                view.reads.candidates(numbers)
                 yield found
             await self.run.spend(READ_WORK)
 

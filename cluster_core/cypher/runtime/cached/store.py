@@ -32,6 +32,10 @@ class CachedStore:
         self._store = store
         self._view = view
 
+    @property
+    def uncached(self) -> Store:
+        return self._store
+
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)
 

@@ -189,7 +189,7 @@ class CallInTransactions(BlockingStage):
             (row,) = await adopted(run, [given])
             async with aclosing(call.outputs(row)) as outputs:
                 async for output in outputs:
-                    assert isinstance(output, list)  # a plan that writes does not read the cache
+                    assert isinstance(output, list)  # the cache is detached before any write
                     await self.count(output)
                     results += output
             run.store.renew()

@@ -1,0 +1,60 @@
+"""Materialize operator: ends the part of a writing statement that reads the column cache.
+
+The cache shows the snapshot without the statement's changes. Writing operators are eager, so the
+clauses before the first of them have ended by the time anything changes, and only those read it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import cast
+
+from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.runtime.cached.store import CachedStore
+from cluster_core.cypher.runtime.context import BATCH, WITH_ELEMENTS, Rows
+from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
+from cluster_core.cypher.values import Datum, Node
+
+__all__ = ["Materialize"]
+
+
+@dataclass
+class Materialize(Stage):
+    """Turns batches into rows of the store's own elements, and then detaches the cache."""
+
+    is_blocking = True
+    by_row = False
+
+    unused: frozenset[int]
+    """The slots that no later clause reads."""
+    is_batched: bool
+    """The rows go to other transactions, which read their elements anew."""
+
+    async def accept(self, batch: Batch) -> Batches:
+        columns = batch.columnar()
+        rows = columns.only(set(columns.slots) - self.unused).rows()
+        yield rows if self.is_batched else await self._interned(rows)
+
+    async def _interned(self, rows: Rows) -> Rows:
+        """A write needs the records of its nodes, which the cache has at hand."""
+        run = self.run
+        await run.load(dict.fromkeys(it for row in rows for it in row if type(it) is Node))
+        # Many rows may share one long list.
+        values = {id(it): it for row in rows for it in row if type(it) in WITH_ELEMENTS}
+        own: dict[int, Datum] = {}
+        for address, value in values.items():
+            if address not in run.parameter_row_ids:
+                own[address] = await self._intern(value)
+        return [[own.get(id(value), value) for value in row] for row in rows]
+
+    async def _intern(self, value: Datum) -> Datum:
+        if type(value) is list and len(value) > BATCH:
+            return [item for some in batched(value) for item in await self._intern(some)]
+        await self.run.spend(3 + self.run.handle(value) // 16)
+        return self.run.store.intern(value)
+
+    async def finish(self) -> Batches:
+        run = self.run
+        run.graph.close()
+        run.store, run.view = cast("CachedStore", run.store).uncached, None
+        yield []
