@@ -19,6 +19,7 @@ __all__ = [
     "PATTERN_LENGTH_MAX",
     "REFUSAL_WORK",
     "STEPS_MAX",
+    "anchored",
     "compiled",
     "compiling_work",
     "matches",
@@ -53,6 +54,16 @@ def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
     if not text and translation.anchors.line_start is not None:
         return _matches_empty_text(translation.for_empty_text())
     return program.fullmatch(raw) is not None
+
+
+def anchored(pattern: str) -> tuple[str, int] | None:
+    """Return an RE2 pattern that a search finds exactly in the texts that :func:`matches` accepts,
+    and its instructions. Return None if the pattern is refused, or needs padded texts."""
+    if len(pattern) > PATTERN_LENGTH_MAX:
+        return None
+    if isinstance(found := _translated(pattern), str) or found[0].anchors.need_padding:
+        return None
+    return rf"\A(?:{found[0].pattern})\z", found[1].programsize
 
 
 def compiling_work(pattern: str) -> int:

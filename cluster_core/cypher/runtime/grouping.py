@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence
-from functools import partial
+from functools import lru_cache, partial
+from itertools import repeat
+from operator import mod
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -20,11 +22,17 @@ from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, Execu
 from cluster_core.cypher.runtime.vectors import (
     Coded,
     Numbers,
+    Objects,
     Repeated,
+    Strings,
+    Temporals,
+    Texts,
     Vector,
     is_nested,
+    temporals_of,
 )
 from cluster_core.cypher.runtime.vectors.flat import REPEATED_ROWS_MIN
+from cluster_core.cypher.sizes import scalars_weight, weight
 from cluster_core.graph.model.values import INT_MIN
 
 __all__ = ["DenseIds", "Grouper", "repeats_in"]
@@ -44,6 +52,7 @@ _UNCACHED_ROWS: Final = 16_384
 _KEY_ENTRIES_MAX: Final = 10 * VECTOR_ROWS
 """Combining more entries of the arrays of a nested vector would delay the event loop."""
 _NO_SLOTS: Final = np.zeros(0, np.int32)
+_FIRST: Final = np.zeros(1, np.int64)
 
 
 class _Layout(NamedTuple):
@@ -206,7 +215,7 @@ def repeats_in(vector: Vector) -> tuple[Array, Array] | None:
         return DenseIds().assign(vector.indexes)
     if type(vector) is Numbers and vector.mask is None and vector.data.dtype.kind == "i":
         return DenseIds().assign(vector.data)
-    if is_nested(vector):
+    if is_nested(vector) or type(vector) in (Texts, Temporals):
         keys = _local_keys(vector)
         return None if keys is None else DenseIds().assign(keys)
     return DenseIds().assign(vector.codes) if isinstance(vector, Coded) else None
@@ -234,17 +243,19 @@ class _ColumnIds:
         self._typed: DenseIds | None = DenseIds()
         self._domain: object = None
         self._sample: Vector | None = None
-        """An empty vector of the domain."""
+        """A vector of the domain, with at most one row."""
         self._objects: defaultdict[int, dict[Hashable, int]] = defaultdict(dict)
         self._object_count = 0
 
     async def assign(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
+        if type(vector) is Objects and len(vector) >= REPEATED_ROWS_MIN:
+            vector = temporals_of(vector) or vector
         domain, keys = _integer_keys(vector)
         if (typed := self._typed) is not None:
             if keys is not None and self._domain is None:
                 self._domain = domain
                 self._sample = (
-                    vector.with_codes(EMPTY) if isinstance(vector, Coded) else vector.take(EMPTY)
+                    vector.with_codes(EMPTY) if isinstance(vector, Coded) else vector.take(_FIRST)
                 )
             if keys is not None and self._domain is domain:
                 return await typed.assign_growing(run, keys, self._keep)
@@ -259,7 +270,8 @@ class _ColumnIds:
         if keys is None:
             return await self._of_values(run, vector)
         local, distinct = DenseIds().assign(keys)
-        ids, firsts = await self._of_values(run, vector.take(distinct))
+        of_distinct = self._of_strings if type(vector) in (Strings, Texts) else self._of_values
+        ids, firsts = await of_distinct(run, vector.take(distinct))
         return ids.take(local), distinct.take(firsts)
 
     async def _of_values(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
@@ -281,6 +293,30 @@ class _ColumnIds:
                     await run.pause()
         return np.array(ids, np.int64), np.array(firsts, np.int64)
 
+    async def _of_strings(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
+        """Like :meth:`_of_values`, for strings and null, which are their own keys."""
+        ids, before = [], self._object_count
+        for begin in range(0, len(vector), BATCH):
+            texts = vector.take(np.arange(begin, min(begin + BATCH, len(vector)))).values()
+            numbers = map(mod, map(hash, texts), repeat(_SHARDS))
+            shards = list(map(self._objects.__getitem__, numbers))
+            found = list(map(dict.get, shards, texts, repeat(-1)))
+            new, count = list[object](), self._object_count
+            for at in (np.array(found) < 0).nonzero()[0].tolist():
+                found[at] = shards[at].setdefault(texts[at], count + len(new))
+                if found[at] == count + len(new):
+                    new.append(texts[at])
+            self._object_count += len(new)
+            is_counted = self._counts_values or type(vector) is Texts
+            size = (scalars_weight(new) or sum(map(weight, new))) if is_counted else 0
+            self._keep(_OBJECT_KEY_BYTES * len(new) + size)
+            ids.append(np.array(found))
+            await run.spend(len(texts) // 2 + len(new))
+        every = np.concatenate(ids)
+        return every, np.maximum.accumulate(every).searchsorted(
+            np.arange(before, self._object_count)
+        )
+
     def freeing(self) -> Iterator[None]:
         while self._objects:
             self._objects.popitem()
@@ -291,6 +327,9 @@ def _integer_keys(vector: Vector) -> tuple[object, Array | None]:
     """Return a domain, and integers that are equal exactly for its equivalent values."""
     if isinstance(vector, Coded):
         return vector.domain, vector.codes
+    if type(vector) is Temporals and (ticks := vector.ticks()) is not None:
+        domain = _interned(vector.kind, vector.zone, vector.first_offset_s)
+        return domain, ticks if vector.mask is None else np.where(vector.mask, INT_MIN, ticks)
     if type(vector) is not Numbers:
         return None, None
     data = vector.data
@@ -301,10 +340,21 @@ def _integer_keys(vector: Vector) -> tuple[object, Array | None]:
     return data.dtype.type, keys if vector.mask is None else np.where(vector.mask, INT_MIN, keys)
 
 
+@lru_cache
+def _interned(*parts: Hashable) -> object:
+    """Return the same object for equal ``parts``, unless many others came in between."""
+    return parts
+
+
 def _decoded(keys: Array, sample: Vector | None) -> Vector:
     """The inverse of :func:`_integer_keys`, up to equivalence, for the domain of ``sample``."""
     if isinstance(sample, Coded):
         return sample.with_codes(keys)
+    if type(sample) is Temporals:
+        nulls = keys == INT_MIN
+        return Temporals.of_ticks(
+            sample.kind, keys * ~nulls, nulls, sample.first_offset_s, sample.zone
+        )
     assert type(sample) is Numbers
     dtype = sample.data.dtype
     return Numbers(keys.view(dtype) if dtype.kind == "f" else keys.astype(dtype), keys == INT_MIN)

@@ -19,6 +19,8 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar, copy_context
 from typing import Any, Final, NoReturn, TypeVar
 
+from cluster_core.cypher.runtime.vectors import arrow
+
 __all__ = ["Deadlock", "Process", "ProcessDied", "SimLoop"]
 
 T = TypeVar("T")
@@ -50,6 +52,7 @@ class SimLoop(asyncio.BaseEventLoop):
 
     def __init__(self) -> None:
         super().__init__()
+        arrow.library()  # a statement would import it in a thread
         self._now = 0.0
         self.failures: list[str] = []
         """Errors that asyncio would have logged: unretrieved exceptions and failed callbacks."""

@@ -31,17 +31,20 @@ from cluster_core.cypher.runtime.context import (
 from cluster_core.cypher.runtime.expressions.kernels.limits import is_bounded
 from cluster_core.cypher.runtime.expressions.kernels.operands import EXACT_MAX, magnitude
 from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder, held_bytes
+from cluster_core.cypher.runtime.operators.ranks import extreme_rows
 from cluster_core.cypher.runtime.vectors import (
     Coded,
     Numbers,
     Objects,
     Repeated,
     Scalar,
+    Texts,
     Vector,
     integers,
     is_nested,
     is_null,
     narrowed,
+    temporals_of,
 )
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import INT_MAX
@@ -166,7 +169,9 @@ class _Accumulators(State):
 
     async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
         first, *others = arguments
-        is_simple = isinstance(first, Numbers | Coded) and all(type(it) is Scalar for it in others)
+        is_simple = isinstance(first, Numbers | Coded | Texts) and all(
+            type(it) is Scalar for it in others
+        )
         try:
             if is_simple and len(groups) >= RUN_ROWS_MIN:
                 await self._add_runs(
@@ -315,6 +320,18 @@ class _Sums(_Numeric):
 
 
 class _Extremes(_Numeric):
+    async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
+        (vector,) = arguments
+        is_long = len(groups) >= RUN_ROWS_MIN and type(vector) is not Scalar
+        if is_long and (values := temporals_of(vector)) is not None:
+            rows = extreme_rows(values, groups, least=self._function.name == "min")
+            await self._run.spend(len(groups) // 10)
+            for begin in range(0, len(rows), BATCH):
+                some = rows[begin : begin + BATCH]
+                await super().add(groups.take(some), count, [values.take(some)])
+        else:
+            await super().add(groups, count, arguments)
+
     async def _fold(self, groups: Array, count: int, data: Array) -> bool:
         if data.dtype.kind == "f" and np.isnan(data).any():
             return False

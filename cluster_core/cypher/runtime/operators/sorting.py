@@ -1,7 +1,8 @@
 """Sort operator: ``ORDER BY``, with top-k selection under a ``LIMIT``.
 
 Each sort key becomes arrays whose numeric order is Cypher's order, and numpy sorts by those. Values
-other than typed numbers are ranked first, by a merge sort that can yield.
+other than typed numbers are ranked first: many strings or temporal values in arrays (``ranks.py``),
+and any others by a merge sort that can yield.
 
 The rows stay in *blocks* of about one batch, and each output batch is gathered from them. No step
 on the event loop therefore handles all rows.
@@ -27,6 +28,7 @@ from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, empty
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.expressions.kernels.limits import count_of
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
+from cluster_core.cypher.runtime.operators.ranks import typed_ranks
 from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, BlockingStage
 from cluster_core.cypher.runtime.vectors import (
@@ -34,10 +36,12 @@ from cluster_core.cypher.runtime.vectors import (
     Numbers,
     Scalar,
     Strings,
+    Texts,
     Vector,
     concatenated,
     is_nested,
     narrowed,
+    temporals_of,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES
 
@@ -126,6 +130,8 @@ class Sort(BatchStage, BlockingStage):
             self.keep(_KEY_BYTES * len(key))
             if is_nested(key):  # the sort key of each item
                 self.keep(3 * ITEM_BYTES * min(count_of(key), sum(map(len, key.children()))))
+            elif type(key) is Texts:
+                self.keep(key.buffer.size_bytes)
             for value in key.objects():
                 size = run.examine(value) if type(value) in BULKY else ITEM_BYTES
                 self.keep(size if type(value) is str or type(value) not in BULKY else 3 * size)
@@ -183,6 +189,8 @@ class Sort(BatchStage, BlockingStage):
     async def _ranks(self, parts: Sequence[Vector]) -> Array:
         """Return the rank of each value in Cypher's order. Equivalent values have the same rank."""
         run, count = self.run, 0
+        if (ranks := await typed_ranks(run, parts)) is not None:
+            return ranks
         merged: list[Iterator[tuple[tuple[Any, ...], int]]] = []
         for part in parts:
             for begin in range(0, len(part), BATCH):
@@ -250,11 +258,13 @@ class Sort(BatchStage, BlockingStage):
 
 def _best(key: Vector, descending: bool, count: int) -> Array | None:
     """Return the indexes of the first ``count`` keys and of their ties, if that is cheap."""
-    if type(key) is Strings and key.nulls() is None:
+    if type(key) in (Strings, Texts) and key.nulls() is None:
         texts = key.values()
         bound = (nlargest if descending else nsmallest)(count, texts)[-1]
         tests = map(operator.ge if descending else operator.le, texts, repeat(bound))
         return np.frombuffer(bytes(tests), np.bool_).nonzero()[0]
+    if type(key) is not Scalar and (temporals := temporals_of(key)) is not None:
+        key = Numbers(temporals.ranks(), temporals.mask)
     if type(typed := narrowed(key)) is not Numbers:
         return None
     data = typed.data

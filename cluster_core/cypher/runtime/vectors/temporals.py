@@ -52,6 +52,7 @@ _MAGNITUDES_MAX: Final = {
 }
 """Millions of years. Within these, every value is valid and no kernel overflows."""
 _SPAN_MAX: Final = 1 << 63
+_TICKED_DAYS_MAX: Final = _SPAN_MAX // DAY_NS
 
 
 class Temporals(Vector):
@@ -77,6 +78,32 @@ class Temporals(Vector):
             if data.max() > _MAGNITUDES_MAX[name] or data.min() < -_MAGNITUDES_MAX[name]:
                 return None
         return cls(kind, named, mask, zone)
+
+    @classmethod
+    def of_ticks(
+        cls, kind: type, ticks: Array, mask: Array | None, offset_s: int = 0, zone: str = ""
+    ) -> Temporals:
+        """The inverse of :meth:`ticks`."""
+        days = ticks if kind is Date else ticks // DAY_NS
+        fields = {"days": days, "nanos": ticks - days * DAY_NS, "offset_s": offset_s}
+        named = {name: np.broadcast_to(fields[name], len(ticks)) for name in FIELDS[kind]}
+        return cls(kind, named, mask, zone)
+
+    def ticks(self) -> Array | None:
+        """Return the days of dates, or the local nanoseconds of other instants with one offset.
+
+        Return None for any other values, and outside the years 1678 to 2261.
+        """
+        days, nanos = self.fields.get("days", np.int64(0)), self.fields.get("nanos")
+        if self.kind is Duration or np.any(self.fields.get("offset_s", 0) != self.first_offset_s):
+            return None
+        if nanos is None:
+            return self.fields["days"]
+        return days * DAY_NS + nanos if np.abs(days).max() < _TICKED_DAYS_MAX else None
+
+    @property
+    def first_offset_s(self) -> int:
+        return int(self.fields["offset_s"][0]) if "offset_s" in self.fields else 0
 
     def __len__(self) -> int:
         return len(self.fields[FIELDS[self.kind][0]])
@@ -113,12 +140,15 @@ class Temporals(Vector):
         arrays = self.order()
         ranks, total = np.zeros(len(self), np.int64), 1
         for data in arrays:  # as the digits of one number, if that fits
-            low = int(data.min())
-            total *= (span := int(data.max()) - low + 1)
+            low, high = (int(data.min()), int(data.max())) if len(data) else (0, 0)
+            total *= (span := high - low + 1)
             if total >= _SPAN_MAX:
                 return _dense_ranks(arrays)
             ranks = ranks * span + (data - low)
         return ranks
+
+    def key_columns(self) -> list[Array]:
+        return [self.ranks() if self.mask is None else np.where(self.mask, -1, self.ranks())]
 
     def joined(self, vectors: Sequence[Vector]) -> Temporals | None:
         parts = []

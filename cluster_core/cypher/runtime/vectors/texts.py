@@ -22,6 +22,7 @@ __all__ = ["TextBuffer", "Texts"]
 
 _CHARACTER_BYTES_MAX: Final = 4
 """One wide character makes Python store all characters of its string in so many bytes."""
+_HASHED_BYTES_MAX: Final = 8 << 20
 
 
 class TextBuffer(Vector):
@@ -154,15 +155,18 @@ class Texts(Vector):
     def nulls(self) -> Array | None:
         return self.mask
 
-    def codes(self) -> Array:
-        """Return integers that are equal exactly where the strings of this vector are."""
-        entries, places = self.used()
-        encoded = arrow.call("dictionary_encode", self.buffer.take(entries).as_arrow())
-        codes = arrow.numbers_in(encoded.indices).take(places)
-        return codes if self.mask is None else np.where(self.mask, -1, codes)
+    def key_columns(self) -> list[Array]:
+        """Equal strings get equal keys too, unless hashing them would take long."""
+        keys = self.entries
+        if len(self) >= arrow.ROWS_MIN and arrow.is_loaded():
+            entries, places = self.used()
+            if self.buffer.sizes(entries).sum() <= _HASHED_BYTES_MAX:
+                encoded = arrow.call("dictionary_encode", self.buffer.take(entries).as_arrow())
+                keys = arrow.numbers_in(encoded.indices).take(places)
+        return [keys if self.mask is None else np.where(self.mask, -1, keys)]
 
     def ranks(self) -> Array:
-        """Like :meth:`codes`, but they also sort as the strings do. That of a null is arbitrary."""
+        """Return integers that compare as the strings do. That of a null is arbitrary."""
         entries, places = self.used()
         ranks = arrow.call("rank", self.buffer.take(entries).as_arrow(), tiebreaker="dense")
         return arrow.numbers_in(ranks).take(places)

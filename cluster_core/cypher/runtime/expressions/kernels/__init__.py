@@ -34,6 +34,9 @@ from cluster_core.cypher.runtime.expressions.kernels import (
     numbers,
     predicates,
     strings,
+    temporal_constructors,
+    temporals,
+    texts,
 )
 from cluster_core.cypher.runtime.vectors import Vector
 
@@ -48,6 +51,9 @@ _TABLES: Final = (
     strings.TABLE,
     lists.TABLE,
     elements.TABLE,
+    temporals.TABLE,
+    temporal_constructors.TABLE,
+    texts.TABLE,
 )
 
 

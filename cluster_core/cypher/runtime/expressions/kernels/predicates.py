@@ -5,7 +5,6 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable
 from functools import partial
-from itertools import repeat
 from typing import Any, Final
 
 import numpy as np
@@ -19,7 +18,6 @@ from cluster_core.cypher.runtime.expressions.kernels.operands import (
     magnitude,
     operand_of,
 )
-from cluster_core.cypher.runtime.expressions.kernels.strings import compare_strings
 from cluster_core.cypher.runtime.vectors import (
     Coded,
     Nodes,
@@ -29,11 +27,8 @@ from cluster_core.cypher.runtime.vectors import (
     Vector,
 )
 from cluster_core.cypher.values import Node
-from cluster_core.graph.model.temporal import Date, DateTime, LocalDateTime
 
 __all__ = ["TABLE", "equal"]
-
-_INSTANTS: Final = (Date, DateTime, LocalDateTime)
 
 
 def _compare(holds: Callable[[Any, Any], Any], left: Vector, right: Vector) -> Vector | None:
@@ -41,7 +36,7 @@ def _compare(holds: Callable[[Any, Any], Any], left: Vector, right: Vector) -> V
         return _compare_coded(holds, left, right)
     one, other = operand_of(left), operand_of(right)
     if one is None or other is None:
-        return _compare_instants(holds, left, right)
+        return None
     if one.kind != other.kind:
         if "b" in (one.kind, other.kind):
             return None
@@ -50,30 +45,13 @@ def _compare(holds: Callable[[Any, Any], Any], left: Vector, right: Vector) -> V
     return Numbers(holds(one.data, other.data), either(one.nulls, other.nulls))
 
 
-def _compare_instants(
-    holds: Callable[[Any, Any], Any], left: Vector, right: Vector
-) -> Vector | None:
-    """Order dates or times against one constant of the same type, on either side."""
-    values, constant = (left, right) if type(right) is Scalar else (right, left)
-    if type(constant) is not Scalar or holds in (operator.eq, operator.ne):
-        return None
-    if (kind := type(constant.value)) not in _INSTANTS or set(
-        map(type, items := values.values())
-    ) != {kind}:
-        return None
-    sides = map(kind.order, items), repeat(constant.value.order())
-    return Numbers(
-        np.frombuffer(bytes(map(holds, *sides[:: 1 if values is left else -1])), np.bool_)
-    )
-
-
 def _compare_coded(holds: Callable[[Any, Any], Any], left: Vector, right: Vector) -> Vector | None:
     if holds in (operator.eq, operator.ne):
         coded, other = (left, right) if isinstance(left, Coded) else (right, left)
         assert isinstance(coded, Coded)
         if (codes := _codes_in(coded, other)) is not None:
             return Numbers(holds(coded.codes, codes), either(left.nulls(), right.nulls()))
-    return compare_strings(holds, left, right)
+    return None
 
 
 def _codes_in(coded: Coded, other: Vector) -> Array | int | None:

@@ -1,4 +1,4 @@
-"""Kernels on dictionary-encoded strings."""
+"""Kernels on dictionary-encoded strings, where calling Python beats converting them for Arrow."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import numpy as np
 from cluster_core.columns.arrays import Array
 from cluster_core.cypher import functions
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.operands import (
     Table,
 )
@@ -22,48 +23,53 @@ from cluster_core.cypher.runtime.vectors import (
     Scalar,
     Strings,
     Vector,
+    arrow,
 )
 
-__all__ = ["TABLE", "compare_strings"]
+__all__ = ["TABLE"]
+
+_TESTED_AT_A_TIME: Final = 4_096
+_STRINGS_PER_WORK: Final = 4
 
 
-def compare_strings(
-    holds: Callable[[str, str], bool], left: Vector, right: Vector
+async def _test(
+    holds: Callable[[str, str], bool], run: ExecutionContext, left: Vector, right: Vector
 ) -> Vector | None:
     """Apply a predicate to strings and one constant string, on either side."""
     strings, constant = (left, right) if type(left) is Strings else (right, left)
     if not (type(strings) is Strings and type(constant) is Scalar and type(constant.value) is str):
         return None
+    (texts, places), outcomes = _texts_of(strings), bytearray()
+    for begin in range(0, len(texts), _TESTED_AT_A_TIME):
+        await run.spend(begin and _TESTED_AT_A_TIME // _STRINGS_PER_WORK)
+        sides = texts[begin : begin + _TESTED_AT_A_TIME], repeat(constant.value)
+        outcomes.extend(map(holds, *sides[:: 1 if strings is left else -1]))
+    return Numbers(np.frombuffer(outcomes, np.bool_)[places], strings.nulls())
 
-    def tested(texts: list[str]) -> Array:
-        sides = (texts, repeat(constant.value))[:: 1 if strings is left else -1]
-        return np.frombuffer(bytes(map(holds, *sides)), np.bool_)
 
-    return Numbers(_per_string(strings, tested), strings.nulls())
-
-
-def _per_string(strings: Strings, compute: Callable[[list[str]], Array]) -> Array:
-    """Compute a value for each row's string, or once for each string if they are fewer."""
-    known: list[Any] = strings.dictionary
-    if len(known) <= len(strings):
-        return compute(["", *known[1:]]).take(strings.codes)
+def _texts_of(strings: Strings) -> tuple[list[Any], Array | slice]:
+    """Return each row's string, or each string once if they are fewer, and the rows' places."""
+    if len(strings.dictionary) <= len(strings):
+        return ["", *strings.dictionary[1:]], strings.codes
     texts = strings.values()
-    return compute(texts if strings.nulls() is None else [it or "" for it in texts])
+    return texts if strings.nulls() is None else [it or "" for it in texts], slice(None)
 
 
 def _size(vector: Vector) -> Vector | None:
     if type(vector) is not Strings:
         return None
-    sizes = _per_string(vector, lambda texts: np.fromiter(map(len, texts), np.int64))
-    return Numbers(sizes, vector.nulls())
+    texts, places = _texts_of(vector)
+    return Numbers(np.fromiter(map(len, texts), np.int64)[places], vector.nulls())
 
 
 def _text(name: str, vector: Vector, *others: Vector) -> Vector | None:
-    """Apply a function whose results are about as long as its input, to each distinct string."""
+    """Apply a function whose results are about as long as its input, to a few distinct strings."""
     constants = [repeat(it.value) for it in others if type(it) is Scalar]
     if type(vector) is not Strings or len(constants) < len(others):
         return None
     ids, distinct = DenseIds().assign(vector.codes)
+    if len(distinct) >= arrow.ROWS_MIN:
+        return None
     try:
         texts = list(
             map(functions.FUNCTIONS[name].call, vector.take(distinct).values(), *constants)
@@ -74,9 +80,13 @@ def _text(name: str, vector: Vector, *others: Vector) -> Vector | None:
 
 
 TABLE: Final[Table] = {
-    "STARTS WITH": partial(compare_strings, str.startswith),
-    "ENDS WITH": partial(compare_strings, str.endswith),
-    "CONTAINS": partial(compare_strings, operator.contains),
+    "<": partial(_test, operator.lt),
+    "<=": partial(_test, operator.le),
+    ">": partial(_test, operator.gt),
+    ">=": partial(_test, operator.ge),
+    "STARTS WITH": partial(_test, str.startswith),
+    "ENDS WITH": partial(_test, str.endswith),
+    "CONTAINS": partial(_test, operator.contains),
     "size": _size,
     **{
         name: partial(_text, name)

@@ -1,0 +1,259 @@
+"""Kernels that make temporal values: from epochs, components, text, and other temporal values.
+
+They take the usual forms of ``cypher/temporal/constructors.py``. The others decline, as do named
+time zones and batches with an invalid value.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.cypher.runtime.expressions.kernels import calendar
+from cluster_core.cypher.runtime.expressions.kernels.operands import (
+    Table,
+    either,
+    magnitude,
+    operand_of,
+)
+from cluster_core.cypher.runtime.expressions.kernels.temporals import ROWS_MIN, for_long_batches
+from cluster_core.cypher.runtime.expressions.kernels.text_slices import (
+    Declined,
+    TextCall,
+    text_kernel,
+)
+from cluster_core.cypher.runtime.vectors import (
+    Maps,
+    Scalar,
+    Temporals,
+    TextBuffer,
+    Vector,
+    arrow,
+    temporals_of,
+)
+from cluster_core.cypher.runtime.vectors.temporals import FIELDS
+from cluster_core.cypher.temporal.components import UNIT_NS
+from cluster_core.graph.model.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
+from cluster_core.graph.model.temporal.zones import zone_from_text
+
+__all__ = ["TABLE"]
+
+_AMOUNT_MAX: Final = 1 << 47
+"""Sums of such components do not overflow, even as hours in seconds."""
+_EPOCH_NS: Final = {"epochseconds": SECOND_NS, "epochmillis": UNIT_NS["millisecond"]}
+_COMPONENTS: Final = ("year", "month", "day", "hour", "minute", "second")
+_DURATION_UNITS: Final = {
+    "years": ("months", 12),
+    "quarters": ("months", 3),
+    "months": ("months", 1),
+    "weeks": ("days", 7),
+    "days": ("days", 1),
+    "hours": ("seconds", 3600),
+    "minutes": ("seconds", 60),
+    "seconds": ("seconds", 1),
+    "milliseconds": ("milliseconds", 1),
+}
+
+_DATE: Final = r"\d{4}-\d\d-\d\d"
+_TIME: Final = r"T\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?"
+_FORMS: Final[dict[type, str]] = {
+    Date: _DATE,
+    LocalDateTime: rf"{_DATE}(?:{_TIME})?",
+    DateTime: rf"{_DATE}(?:{_TIME}(?:Z|[+-]\d\d:[0-5]\d)?)?",
+}
+_PARSING_GROWTH: Final = 8
+
+
+def _instants(kind: type, mask: Array | None, **fields: Any) -> Temporals | None:
+    return Temporals.of(kind, [fields.get(name, 0) for name in FIELDS[kind]], mask)
+
+
+def _converted(kind: type, vector: Vector) -> Temporals | None:
+    """Drop the fields that ``kind`` lacks. A missing time is midnight, a missing zone UTC."""
+    if (values := temporals_of(vector)) is None or values.kind is Duration:
+        return None
+    if FIELDS[kind][0] not in values.fields or (kind is DateTime and values.zone):
+        return None
+    return _instants(kind, values.mask, **values.fields)
+
+
+def _truncated(kind: type, *operands: Vector) -> Vector | None:
+    match operands:
+        case [Scalar(value=str(unit)), vector] if (values := temporals_of(vector)) is not None:
+            unit, fields = unit.lower(), dict(values.fields)
+        case _:
+            return None
+    if unit in calendar.FIRST_DAYS and "days" in fields and kind is not LocalTime:
+        fields["days"] = calendar.FIRST_DAYS[unit](fields["days"])
+        fields["nanos"] = np.zeros(len(values), np.int64)
+    elif unit in UNIT_NS and "nanos" in fields and kind is not Date:
+        fields["nanos"] = fields["nanos"] // UNIT_NS[unit] * UNIT_NS[unit]
+    else:
+        return None
+    return _converted(kind, Temporals(values.kind, fields, values.mask, values.zone))
+
+
+# From numbers.
+
+
+def _from_epoch(count: Any, unit_ns: int, offset_s: int, mask: Array | None) -> Temporals | None:
+    days, rest = np.divmod(count + offset_s * (SECOND_NS // unit_ns), DAY_NS // unit_ns)
+    return _instants(DateTime, mask, days=days, nanos=rest * unit_ns, offset_s=offset_s)
+
+
+def _integers(vector: Vector) -> Array | None:
+    if (operand := operand_of(vector)) is None or operand.kind != "i":
+        return None
+    if magnitude(operand.data) > _AMOUNT_MAX:
+        return None
+    return np.broadcast_to(operand.data, len(vector))
+
+
+def _from_millis(millis: Vector) -> Vector | None:
+    if (count := _integers(millis)) is None:
+        return None
+    return _from_epoch(count, UNIT_NS["millisecond"], 0, millis.nulls())
+
+
+def _from_seconds(seconds: Vector, nanos: Vector) -> Vector | None:
+    if (count := _integers(seconds)) is None or (fraction := _integers(nanos)) is None:
+        return None
+    days, rest = np.divmod(count + fraction // SECOND_NS, DAY_NS // SECOND_NS)
+    mask = either(seconds.nulls(), nanos.nulls())
+    return _instants(DateTime, mask, days=days, nanos=rest * SECOND_NS + fraction % SECOND_NS)
+
+
+def _from_components(
+    kind: type, numbers: list[Any], mask: Array | None, fraction: Any = 0, offset_s: Any = 0
+) -> Temporals | None:
+    """``numbers`` are the first of year, month, day, hour, minute and second."""
+    year, month, day, hour, minute, second = numbers + [0, 1, 1, 0, 0, 0][len(numbers) :]
+    ranges = (month - 1, 12), (hour, 24), (minute, 60), (second, 60)
+    if not all(np.min(data) >= 0 and np.max(data) < end for data, end in ranges):
+        return None
+    if np.any((day < 1) | (day > calendar.month_length(year, month))):
+        return None
+    nanos = (hour * 3600 + minute * 60 + second) * SECOND_NS + fraction
+    days = calendar.days_of(year, month, day)
+    return _instants(kind, mask, days=days, nanos=nanos, offset_s=offset_s)
+
+
+# From maps.
+
+
+def _entries(maps: Maps) -> dict[str, Vector]:
+    return {key.lower(): vector for key, vector in maps.entries.items()}
+
+
+def _amounts(entries: dict[str, Vector]) -> dict[str, Array] | None:
+    """Return None unless all entries are integers. A null among them is an error."""
+    amounts = {}
+    for key, vector in entries.items():
+        if (data := _integers(vector)) is None or np.any(vector.nulls()):
+            return None
+        amounts[key] = data
+    return amounts
+
+
+def _offset_of(zone: Vector) -> int | None:
+    if type(zone) is not Scalar or type(zone.value) is not str:
+        return None
+    try:
+        offset_s = zone_from_text(zone.value)
+    except ValueError:
+        return None
+    return offset_s if isinstance(offset_s, int) else None
+
+
+def _from_map(kind: type, maps: Maps) -> Vector | None:
+    entries, offset_s = _entries(maps), 0
+    if len(entries) < len(maps.entries):
+        return None
+    if kind is DateTime and "timezone" in entries:
+        if (given := _offset_of(entries.pop("timezone"))) is None:
+            return None
+        offset_s = given
+    if not (amounts := _amounts(entries)):
+        return None
+    if kind is DateTime and len(amounts) == 1 and (key := min(amounts)) in _EPOCH_NS:
+        return _from_epoch(amounts[key], _EPOCH_NS[key], offset_s, maps.mask)
+    names = _COMPONENTS[: min(len(amounts), 3 if kind is Date else 6)]
+    if amounts.keys() != set(names):
+        return None
+    return _from_components(kind, [amounts[it] for it in names], maps.mask, offset_s=offset_s)
+
+
+def _duration(maps: Vector) -> Vector | None:
+    if type(maps) is not Maps or not (amounts := _amounts(_entries(maps))):
+        return None
+    if len(amounts) < len(maps.entries) or not amounts.keys() <= _DURATION_UNITS.keys():
+        return None
+    totals: dict[str, Any] = dict.fromkeys(("months", "days", "seconds", "milliseconds"), 0)
+    for unit, data in amounts.items():
+        field, size = _DURATION_UNITS[unit]
+        totals[field] = totals[field] + data * size
+    months, days, seconds, millis = totals.values()
+    fields = months, days, seconds + millis // 1000, millis % 1000 * UNIT_NS["millisecond"]
+    return Temporals.of(Duration, fields, maps.mask)
+
+
+# From text.
+
+
+async def _from_text(kind: type, call: TextCall, vector: Vector) -> Vector:
+    return await call.mapped([vector], partial(_parsed, kind), growth=_PARSING_GROWTH)
+
+
+def _parsed(kind: type, texts: TextBuffer) -> Vector:
+    """Read the extended form of ISO 8601, in which each digit has a fixed place."""
+    matches = arrow.call("match_substring_regex", texts.as_arrow(), pattern=rf"\A{_FORMS[kind]}\z")
+    if not arrow.numbers_in(matches).all():
+        raise Declined
+    data, starts, ends = texts.data, texts.offsets[:-1], texts.offsets[1:]
+    sign = np.where(ends - starts > len("2000-01-01T00:00"), data.take(ends - 6), 0)
+    sign = (sign == ord("+")).astype(np.int64) - (sign == ord("-"))
+    local_ends = ends - 6 * np.abs(sign) - (data.take(ends - 1) == ord("Z"))
+
+    def number(firsts: Array, digits: int, limits: Array = local_ends) -> Array:
+        total = np.zeros(len(texts), np.int64)
+        for at in range(digits if (firsts < limits).any() else 0):
+            digit = data.take(firsts + at, mode="clip") - ord("0")
+            total = 10 * total + digit * (firsts + at < limits)
+        return total
+
+    numbers = [number(starts, 4), *(number(starts + at, 2) for at in (5, 8, 11, 14, 17))]
+    offset_s = sign * 60 * (60 * number(local_ends + 1, 2, ends) + number(local_ends + 4, 2, ends))
+    if (values := _from_components(kind, numbers, None, number(starts + 20, 9), offset_s)) is None:
+        raise Declined
+    return values
+
+
+async def _constructed(kind: type, run: ExecutionContext, source: Vector) -> Vector | None:
+    if len(source) < ROWS_MIN:
+        return None
+    if type(source) is Maps:
+        return _from_map(kind, source)
+    if (values := _converted(kind, source)) is not None:
+        return values
+    return await text_kernel(partial(_from_text, kind))(run, source)
+
+
+TABLE: Final[Table] = {
+    kind.name: partial(_constructed, kind) for kind in (Date, LocalDateTime, DateTime)
+} | for_long_batches(
+    {
+        **{
+            f"{kind.name}.truncate": partial(_truncated, kind)
+            for kind in (Date, LocalTime, LocalDateTime, DateTime)
+        },
+        "localtime": partial(_converted, LocalTime),
+        "datetime.fromepoch": _from_seconds,
+        "datetime.fromepochmillis": _from_millis,
+        "duration": _duration,
+    }
+)
