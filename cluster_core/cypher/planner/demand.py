@@ -19,7 +19,7 @@ from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expre
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.plan_builder import Demand
 
-__all__ = ["demands_on", "is_volatile", "measured_slot"]
+__all__ = ["demands_on", "is_repeatable", "is_volatile", "measured_slot"]
 
 
 def demands_on(clauses: list[Clause], last: Demand, dependencies: Dependencies) -> list[Demand]:
@@ -41,7 +41,12 @@ def measured_slot(expression: Expression) -> int | None:
 def is_volatile(expression: Expression) -> bool:
     """Return True if two evaluations for one row may differ, also within its subqueries."""
     queries = (part.query for part in expression.walk() if isinstance(part, Nested))
-    return is_random(expression) or any(_slots_read(_clauses_of(it)) is None for it in queries)
+    return is_random(expression) or not all(map(is_repeatable, queries))
+
+
+def is_repeatable(query: bound_tree.Query) -> bool:
+    """Return True if a subquery only reads the graph, and gives the same rows every time."""
+    return _slots_read(_clauses_of(query)) is not None
 
 
 def _on_input(clause: Clause, output: Demand, dependencies: Dependencies) -> Demand:

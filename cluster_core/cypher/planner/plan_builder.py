@@ -105,6 +105,8 @@ class PlanBuilder:
     statement: Statement
     rows: float = 1.0
     """The estimated cardinality at the end of the pipeline."""
+    inputs: float = 1.0
+    """The estimated number of rows that a subplan runs for, and so aggregates or limits for."""
     operators: list[Operator] = field(default_factory=list)
     inner: list[Pipeline] = field(default_factory=list)
     """The subplans of the operator that is added next."""
@@ -129,13 +131,13 @@ class PlanBuilder:
 
     def branch(self, *, batched: bool = False) -> PlanBuilder:
         """Start a subplan of the next operator; with ``batched``, a :class:`BatchedSubplan`."""
-        builder = PlanBuilder(self.statement, self.rows)
+        builder = PlanBuilder(self.statement, self.rows, max(self.rows, 1.0))
         builder.order_slot = self.statement.slot() if batched else None
         self.inner.append(builder.operators)
         return builder
 
-    def subplan(self, *, together: bool = True) -> Subplan:
+    def subplan(self) -> Subplan:
         if self.order_slot is not None:
             return BatchedSubplan(self.operators, self.order_slot, False)
         by_row = all(operator.stage.by_row for operator in self.operators)
-        return Subplan(self.operators, self.statement.slot(), together and by_row)
+        return Subplan(self.operators, self.statement.slot(), by_row)

@@ -121,7 +121,7 @@ def _group(projection: Projection, builder: PlanBuilder, supply: Supply) -> None
     formatter = builder.statement.formatter
     details = formatter.all_of(call for _, call in projection.aggregates)
     details += f" BY {formatter.all_of(key for _, key in projection.values)}" if keys else ""
-    builder.rows = math.sqrt(builder.rows) if keys else 1.0
+    builder.rows = math.sqrt(builder.rows * builder.inputs) if keys else builder.inputs
     stage = partial(aggregation.Group, keys, aggregations)
     builder.add("Aggregate", details, stage, binds=[slot for slot, _ in (*keys, *aggregations)])
 
@@ -147,7 +147,7 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
     for word, amount in (("SKIP", projection.skip), ("LIMIT", projection.limit)):
         words += [] if amount is None else [f"{word} {formatter.of(amount)}"]
     if projection.limit is not None:
-        builder.rows = min(builder.rows, _guess(projection.limit))
+        builder.rows = min(builder.rows, builder.inputs * _guess(projection.limit))
     if projection.order:
         builder.statement.has_order = True
         keys = [(evaluator_of(it.expression, builder), it.descending) for it in projection.order]

@@ -28,21 +28,16 @@ from cluster_core.cypher.planner.projections import (
     plan_filter,
     plan_projection,
 )
+from cluster_core.cypher.planner.subplans import UNBOUNDED, subplan_of
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
 from cluster_core.cypher.runtime.cached.materialize import Materialize
-from cluster_core.cypher.runtime.cached.scans import CachedScan
-from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
-from cluster_core.cypher.runtime.operators import calls, rows, scans, updates
+from cluster_core.cypher.runtime.operators import calls, rows, updates
 from cluster_core.cypher.runtime.operators.in_transactions import InTransactions
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
-from cluster_core.cypher.runtime.paths.reach import Reach, RepeatReach
-from cluster_core.cypher.runtime.paths.repeat import Repeat
-from cluster_core.cypher.runtime.paths.select_paths import SelectPaths
-from cluster_core.cypher.runtime.paths.var_length import Trails
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.store import GraphStatistics
 
@@ -53,13 +48,6 @@ _FILE_ROWS: Final = 1_000
 """The estimate for a CSV file, which planning does not open."""
 _MATERIALIZE_COST: Final = 12
 """Turning a cached row into objects costs a little more than reading it in a scan of the store."""
-_UNBOUNDED: Final = (
-    *(scans.Scan, Trails, Reach),
-    *(CachedScan, CachedTrails, CachedReach),
-    *(Repeat, RepeatReach, SelectPaths),
-    LoadCsv,
-)
-"""Stages that may produce far more than the one row that ``EXISTS`` needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +157,7 @@ def _in_turn(
             _clause(clause, builder)
         elif clause.optional:
             plan_graph(clause.graph, inner := builder.branch(), demand.of_set())
-            _apply("Optional", inner, builder, optional=True)
+            _apply("Optional", inner, builder)
         elif isinstance(following, bound_tree.Projection):
             supply = plan_graph(clause.graph, builder, demand_of(following, clause.graph, demand))
         else:
@@ -230,9 +218,12 @@ def _load_csv(clause: bound_tree.LoadCsv, builder: PlanBuilder) -> None:
 
 
 def _apply(
-    name: str, inner: PlanBuilder, builder: PlanBuilder, *, optional: bool, returns: bool = True
+    name: str, inner: PlanBuilder, builder: PlanBuilder, call: bound_tree.CallSubquery | None = None
 ) -> None:
-    application = calls.Application(inner.subplan(), returns, optional)
+    """Add the subplan of a read-only ``call``, or else of an optional pattern or procedure."""
+    returns, optional = (bool(call.query.columns), call.optional) if call else (True, True)
+    subplan = subplan_of(call.query, inner) if call else inner.subplan()
+    application = calls.Application(subplan, returns, optional)
     builder.rows = max(inner.rows, builder.rows * optional) if returns else builder.rows
     stage = partial(calls.Apply, application, builder.statement.has_order)
     builder.add(name, "", stage)
@@ -344,7 +335,7 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Deman
     inner.feeds_writes = builder.feeds_writes
     _query(call.query, inner, demand if returns else _demand_at_end(call.query))
     if call.batching is None and not call.query.writes:
-        _apply("Apply", inner, builder, optional=call.optional, returns=returns)
+        _apply("Apply", inner, builder, call)
         return
     application = _writing(inner, returns=returns, optional=call.optional)
     if (batching := call.batching) is None:
@@ -378,19 +369,19 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         application = calls.Application(inner.subplan(), True, call.optional)
         builder.add("Apply", "", partial(calls.ApplyWrites, application))
     elif wrapped:
-        _apply("Optional", inner, builder, optional=True)
+        _apply("Optional", inner, builder)
 
 
 def _nested(nested: bound_tree.Nested, builder: PlanBuilder) -> Evaluator:
     inner, query = builder.branch(), nested.query
     if nested.kind == "COUNT":
         supply = _query(query, inner, Demand(frozenset(), counted=True))
-        return evaluators.Count(inner.subplan(), supply.times)
+        return evaluators.Count(subplan_of(query, inner), supply.times)
     if nested.kind != "EXISTS":
         _query(query, inner, Demand())
         (slot,) = query.columns.values()
-        return evaluators.Collect(inner.subplan(), slot, nested.kind == "FIRST")
+        return evaluators.Collect(subplan_of(query, inner), slot, nested.kind == "FIRST")
     _query(query, inner, Demand(frozenset(), distinct=True, first=1))
-    if not all(it.stage.by_row and it.stage not in _UNBOUNDED for it in inner.operators):
+    if not all(it.stage.by_row and it.stage not in UNBOUNDED for it in inner.operators):
         inner.add("Limit", "LIMIT 1", partial(rows.Window, None, amount_of(Constant(1), "", inner)))
-    return evaluators.Exists(inner.subplan())
+    return evaluators.Exists(subplan_of(query, inner))

@@ -103,6 +103,8 @@ class ExecutionContext:
         """The most memory held since an operator last reset this."""
         self.holders: list[Callable[[Datum], bool]] = []
         """For each operator that is running a subplan, tests whether it has counted a value."""
+        self.charge_group: Callable[[int], None] | None = None
+        """Counts work against the budget of the grouped subplan that is running, if any."""
         self.governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None

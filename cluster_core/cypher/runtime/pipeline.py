@@ -19,11 +19,11 @@ from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Iter
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import ClassVar, Final, Protocol, TypeAlias, TypeVar
+from typing import ClassVar, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
@@ -38,7 +38,7 @@ from cluster_core.cypher.runtime.context import (
     emptying,
     row_bytes,
 )
-from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Vector
+from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Vector, integers
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 
@@ -64,6 +64,24 @@ class _Expression(Protocol):
     def is_vectorized(self) -> bool: ...
 
 
+class OuterRows(NamedTuple):
+    """The input rows for which a subplan runs at once (``grouped_subplan.py``)."""
+
+    rows: ColumnBatch
+    tag: int
+    """The slot in which every row holds the index of the input row that it stems from."""
+
+    def owners(self, batch: Batch) -> Array:
+        return integers(batch.column(self.tag))
+
+    def ranks(self, owners: Array) -> Array:
+        """Return for each row the number of earlier rows with the same owner."""
+        counts, order = np.bincount(owners), owners.argsort(kind="stable")
+        ranks = np.empty_like(order)
+        ranks[order] = np.arange(len(order)) - (counts.cumsum() - counts).repeat(counts)
+        return ranks
+
+
 @dataclass(kw_only=True)
 class Stage:
     """An operator with its state for one run."""
@@ -71,10 +89,13 @@ class Stage:
     is_blocking: ClassVar[bool] = False
     by_row: ClassVar[bool] = True
     """The stage treats each row independently of the others."""
+    by_outer_row: ClassVar[bool] = False
+    """Given ``outer``, the stage treats the rows of each input row independently."""
 
     run: ExecutionContext
     seed: Row
     """The row that the pipeline started with."""
+    outer: OuterRows | None = None
     satisfied: bool = False
     """The stage needs no more input."""
     kept_bytes: int = 0
@@ -259,7 +280,7 @@ class Operator:
     details: str
     stage: type[Stage]
     open: Callable[..., Stage]
-    """Creates the stage, given ``run`` and ``seed``."""
+    """Creates the stage, given ``run``, ``seed`` and ``outer``."""
     estimate: float
     variables: Sequence[str] = ()
     """The variables that the operator binds."""
@@ -284,14 +305,15 @@ async def flow(
 
 
 async def flow_batches(
-    pipeline: Pipeline, run: ExecutionContext, given: Batch
+    pipeline: Pipeline, run: ExecutionContext, given: Batch, outer: OuterRows | None = None
 ) -> AsyncGenerator[Batch, None]:
     """Run ``pipeline`` on ``given`` and yield non-empty batches. The caller must close this."""
     if not pipeline:
         yield given
         return
-    seed, passing = _seed(pipeline, given), run.passing_bytes
-    stages = {index: operator.open(run=run, seed=seed) for index, operator in enumerate(pipeline)}
+    seed = _seed(pipeline, given) if outer is None else [None] * outer.rows.width
+    passing = run.passing_bytes
+    stages = {index: it.open(run=run, seed=seed, outer=outer) for index, it in enumerate(pipeline)}
     unfinished = [index for index in reversed(stages) if stages[index].is_blocking]
     stack = [(0, _fed(stages[0], given, len(given)), passing)]
     each_bytes, ended = row_bytes(seed), 0
@@ -310,12 +332,14 @@ async def flow_batches(
                 else _profiled(batches, run, run.profile, pipeline[index])
             )
             rows = 0 if output is None else len(output)
-            if type(output) is ColumnBatch:
-                run.work += 10 * _STEP_WORK + rows // _VECTOR_ROWS_PER_WORK
-                size = rows * _VECTOR_ROW_BYTES
-            else:
-                run.work += _STEP_WORK + rows * (1 + each_bytes // 512)
-                size = rows * each_bytes
+            work, size = (
+                (10 * _STEP_WORK + rows // _VECTOR_ROWS_PER_WORK, rows * _VECTOR_ROW_BYTES)
+                if type(output) is ColumnBatch
+                else (_STEP_WORK + rows * (1 + each_bytes // 512), rows * each_bytes)
+            )
+            run.work += work
+            if run.charge_group is not None:
+                run.charge_group(work)
             if run.work > PAUSE_AFTER:
                 await run.pause()
             if output is None:
@@ -323,6 +347,7 @@ async def flow_batches(
                 run.passing_bytes = passing_before
                 if stages[index].satisfied:
                     await _close(stack)
+                    run.passing_bytes = passing
             elif size:
                 batch = RowBatch(output) if isinstance(output, list) else output
                 if index + 1 == len(pipeline):
@@ -416,21 +441,27 @@ class Subplan:
     tag: int
     """The slot in which each output row holds the index of its input row."""
     together: bool
-    """The input rows run as one batch, and so share their reads."""
+    """The input rows run as one batch and share their reads, so their outputs may interleave."""
 
     async def flow(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[Batch, None]:
         """Run the pipeline on copies of the rows."""
         start = 0
         for part in self._parts(run, batch):
-            copy = part.copy()
-            if len(part) == 1:
-                copy.set(self.tag, Scalar(start, 1))
-            else:
-                copy.set(self.tag, Numbers(np.arange(start, start + len(part))))
-            start += len(part)
-            async with aclosing(flow_batches(self.pipeline, run, copy)) as outputs:
+            async with aclosing(self.started(run, part, start)) as outputs:
                 async for output in outputs:
                     yield output
+            start += len(part)
+
+    def started(
+        self, run: ExecutionContext, part: Batch, start: int
+    ) -> AsyncGenerator[Batch, None]:
+        """Start one pipeline on copies of the rows, which are numbered from ``start``."""
+        copy = part.copy()
+        if len(part) == 1:
+            copy.set(self.tag, Scalar(start, 1))
+        else:
+            copy.set(self.tag, Numbers(np.arange(start, start + len(part))))
+        return flow_batches(self.pipeline, run, copy)
 
     def _parts(self, run: ExecutionContext, batch: Batch) -> Iterator[Batch]:
         return batch.slices(len(batch) if self.together else 1)

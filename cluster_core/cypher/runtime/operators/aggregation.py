@@ -21,7 +21,7 @@ from cluster_core.cypher.runtime.pipeline import (
     BatchStage,
     BlockingStage,
 )
-from cluster_core.cypher.runtime.vectors import Numbers, Vector, concatenated
+from cluster_core.cypher.runtime.vectors import Numbers, Vector, concatenated, integers
 
 __all__ = ["AggregateCall", "Aggregation", "Group", "RowCount", "Union"]
 
@@ -53,6 +53,10 @@ Aggregation = AggregateCall | RowCount | Union
 
 @dataclass
 class Group(BatchStage, BlockingStage):
+    """With ``outer``, the input row is a further key. Without other keys, each has a group."""
+
+    by_outer_row = True
+
     keys: list[tuple[int, Evaluator]]
     aggregations: list[tuple[int, Aggregation]]
     has_columns: bool = False
@@ -63,9 +67,12 @@ class Group(BatchStage, BlockingStage):
     def __post_init__(self) -> None:
         calls = [it for _, it in self.aggregations if isinstance(it, AggregateCall)]
         keep = self.keeper()
-        self.grouper = Grouper(len(self.keys), keep, counts_values=False)
+        width = len(self.keys) + (self.outer is not None)
+        self.has_columns = self.outer is not None and self.run.view is not None
+        self.has_groups = width > 0
+        self.grouper = Grouper(width, keep, counts_values=False)
         self.states = [self._state(it, keep) for _, it in self.aggregations]
-        self.seen = {id(it): Grouper(1 + bool(self.keys), keep) for it in calls if it.distinct}
+        self.seen = {id(it): Grouper(1 + self.has_groups, keep) for it in calls if it.distinct}
 
     def expressions(self) -> list[Evaluator]:
         calls = [it for _, it in self.aggregations if isinstance(it, AggregateCall)]
@@ -80,7 +87,9 @@ class Group(BatchStage, BlockingStage):
 
     @property
     def _count(self) -> int:
-        return self.grouper.count if self.keys else 1
+        if self.keys:
+            return self.grouper.count
+        return 1 if self.outer is None else len(self.outer.rows)
 
     async def accept(self, batch: Batch) -> Batches:
         self.has_columns |= type(batch) is ColumnBatch
@@ -90,14 +99,14 @@ class Group(BatchStage, BlockingStage):
             for slot, it in self.aggregations
             if isinstance(it, AggregateCall)
         }
+        groups = np.zeros(len(batch), np.int64) if self.outer is None else self.outer.owners(batch)
         if keys:
+            keys += [] if self.outer is None else [Numbers(groups)]
             groups, firsts = await self.grouper.assign(self.run, keys)
             if len(firsts):
                 self.firsts.append([key.take(firsts) for key in keys])
                 for key in self.firsts[-1]:
                     await self.count_vectors([key], len(key))
-        else:
-            groups = np.zeros(len(batch), np.int64)
         for (target, aggregation), state in zip(self.aggregations, self.states, strict=True):
             if isinstance(aggregation, AggregateCall):
                 await self._fold(aggregation, state, groups, arguments[target])
@@ -111,7 +120,7 @@ class Group(BatchStage, BlockingStage):
         self, call: AggregateCall, state: State, groups: Array, arguments: list[Vector]
     ) -> None:
         if call.distinct:
-            keys = [Numbers(groups), arguments[0]] if self.keys else arguments[:1]
+            keys = [Numbers(groups), arguments[0]] if self.has_groups else arguments[:1]
             _, firsts = await self.seen[id(call)].assign(self.run, keys)
             groups, arguments = groups.take(firsts), [it.take(firsts) for it in arguments]
         if len(groups):
@@ -131,8 +140,9 @@ class Group(BatchStage, BlockingStage):
 
     def _keyed(self) -> Iterator[ColumnBatch]:
         """Yield the groups in order, as rows that have only their keys."""
+        outer = self.outer
         if not self.keys:
-            yield ColumnBatch.filled(self.seed, 1)
+            yield ColumnBatch.filled(self.seed, 1) if outer is None else outer.rows.copy()
         self.firsts.reverse()
         while self.firsts:
             parts = [self.firsts.pop()]
@@ -140,9 +150,13 @@ class Group(BatchStage, BlockingStage):
             while self.firsts and count + len(self.firsts[-1][0]) <= VECTOR_ROWS:
                 parts.append(self.firsts.pop())
                 count += len(parts[-1][0])
-            groups = ColumnBatch.filled(self.seed, count)
-            for (slot, _), vectors in zip(self.keys, zip(*parts, strict=True), strict=True):
-                groups.set(slot, concatenated(vectors))
+            keys = list(map(concatenated, zip(*parts, strict=True)))
+            if outer is None:
+                groups = ColumnBatch.filled(self.seed, count)
+            else:
+                groups = outer.rows.take(integers(keys.pop()))
+            for (slot, _), key in zip(self.keys, keys, strict=True):
+                groups.set(slot, key)
             yield groups
 
     def freeing(self) -> Iterator[None]:

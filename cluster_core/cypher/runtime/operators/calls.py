@@ -60,8 +60,8 @@ class Application:
                 held.append(output)
                 held_rows += len(output)
                 if len(batch) == 1 or held_rows > buffered_max:
-                    if not self.subplan.together and tags[0]:  # all earlier rows have ended
-                        held = list(self._merged(held, batch, answered[: tags[0]]))
+                    if not self.subplan.together and tags[-1]:  # all earlier rows have ended
+                        held = list(self._merged(held, batch, answered[: tags[-1]]))
                     while held:
                         yield held.pop(0)
                     held_rows = 0
@@ -137,11 +137,13 @@ class ApplyWrites(OrderedStage):
 @dataclass
 class Union(BatchStage):
     by_row = False
+    by_outer_row = True
 
     branches: list[Pipeline]
 
     async def accept(self, batch: Batch) -> Batches:
         for branch in self.branches:
-            async with aclosing(flow_batches(branch, self.run, batch.copy())) as outputs:
+            outputs = flow_batches(branch, self.run, batch.copy(), self.outer)
+            async with aclosing(outputs):
                 async for output in outputs:
                     yield output

@@ -226,7 +226,7 @@ class FarEnds(Stage):
 
     way: HopSpec
     all_in_one: bool
-    """There are no grouping keys, so one row can hold the neighbors of all rows."""
+    """There are no grouping keys, so one row can hold the neighbors of all rows of an input."""
     error_slot: int | None
     """Rows with a deferred error in this slot are not merged, which would lose the error."""
 
@@ -235,7 +235,11 @@ class FarEnds(Stage):
         rows = with_nodes(rows, way.near)
         slot = self.error_slot
         merged = self.all_in_one and (slot is None or all(row[slot] is None for row in rows))
-        for some in [rows] if merged else ([row] for row in rows):
+        parts: dict[int, Rows] = {}
+        for index, row in enumerate(rows):
+            owner = 0 if self.outer is None else row[self.outer.tag]
+            parts.setdefault(owner if merged else index, []).append(row)
+        for some in parts.values():
             if ends := await self._ends(some):
                 some[0][way.far] = ends
                 yield some[:1]

@@ -8,7 +8,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
@@ -16,11 +16,13 @@ from cluster_core.cypher.runtime.context import BATCH, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.expressions.kernels.lists import chunk_rows, lists_of
 from cluster_core.cypher.runtime.grouping import Grouper
-from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, OuterRows, Stage
 from cluster_core.cypher.runtime.vectors import Objects, Scalar, Vector, truths
 from cluster_core.cypher.values import Datum, kind_of
 
 _GROWTH: Final = 8
+_SURPLUS_ROWS_PER_WORK: Final = 8
+"""Each row of a limit for many input rows may be one that a limit for each would not have read."""
 
 
 def passing(batch: Batch, condition: Vector) -> Batch:
@@ -156,10 +158,13 @@ class Unwind(BatchStage):
 @dataclass
 class Distinct(BatchStage):
     by_row = False
+    by_outer_row = True
 
     slots: list[int]
 
     def __post_init__(self) -> None:
+        if self.outer is not None:
+            self.slots = [self.outer.tag, *self.slots]
         self.grouper = Grouper(max(len(self.slots), 1), self.keeper())
 
     async def accept(self, batch: Batch) -> Batches:
@@ -199,17 +204,38 @@ class Window(BatchStage):
     """``SKIP`` and ``LIMIT``."""
 
     by_row = False
+    by_outer_row = True
 
     skip: Amount | None
     limit: Amount | None
     bounds: tuple[int, int | None] | None = None
     seen: int = 0
+    seen_by_outer_row: Array | None = None
 
     async def accept(self, batch: Batch) -> Batches:
         begin, end = self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
+        if self.outer is not None:
+            yield batch.where(self._within_each(self.outer, batch, begin, end))
+            return
         before, self.seen = self.seen, self.seen + len(batch)
         self.satisfied = end is not None and self.seen >= end
         yield batch.slice(max(begin - before, 0), None if end is None else end - before)
+
+    def _within_each(self, outer: OuterRows, batch: Batch, begin: int, end: int | None) -> Array:
+        if self.seen_by_outer_row is None:
+            self.seen_by_outer_row = np.zeros(len(outer.rows), np.int64)
+        if end is not None and self.run.charge_group is not None:
+            self.run.charge_group(len(batch) // _SURPLUS_ROWS_PER_WORK)
+        owners, seen = outer.owners(batch), self.seen_by_outer_row
+        places = seen.take(owners) + outer.ranks(owners)
+        seen += np.bincount(owners, minlength=len(seen))
+        self.satisfied = end is not None and seen.min() >= end
+        return within(places, begin, end)
+
+
+def within(places: Array, begin: int, end: int | None) -> Array:
+    """Return a mask of the row numbers that ``SKIP`` and ``LIMIT`` leave."""
+    return places >= begin if end is None else (places >= begin) & (places < end)
 
 
 async def bounds_of(

@@ -29,7 +29,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.expressions.kernels.limits import count_of
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
 from cluster_core.cypher.runtime.operators.ranks import typed_ranks
-from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of
+from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of, within
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, BlockingStage
 from cluster_core.cypher.runtime.vectors import (
     Coded,
@@ -39,6 +39,7 @@ from cluster_core.cypher.runtime.vectors import (
     Texts,
     Vector,
     concatenated,
+    integers,
     is_nested,
     narrowed,
     temporals_of,
@@ -51,6 +52,8 @@ _KEY_BYTES: Final = 32
 """For each row and key: the key, its sort array, and the indexes and buffers of the sort."""
 _RANKED_BYTES: Final = 80
 """The sort key of a value that is ranked."""
+_NUMBERS_PER_WORK: Final = 4
+"""For many input rows at once, all rows are sorted, which top-k selection for each would avoid."""
 _TOP_MAX: Final = 5_000
 """The largest limit for top-k selection. Above it, all rows are kept and sorted."""
 
@@ -69,7 +72,12 @@ def _joined(blocks: list[_Block]) -> _Block:
 
 @dataclass
 class Sort(BatchStage, BlockingStage):
-    """A stable sort, with its ``SKIP`` and ``LIMIT``."""
+    """A stable sort, with its ``SKIP`` and ``LIMIT``.
+
+    With ``outer``, the input row is the first key, and the bounds apply to each.
+    """
+
+    by_outer_row = True
 
     keys: list[tuple[Evaluator, bool]]
     """Each key, and True if it is descending."""
@@ -91,7 +99,12 @@ class Sort(BatchStage, BlockingStage):
     async def accept(self, batch: Batch) -> Batches:
         _, end = self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
         keys = [await key.vector(self.run, batch) for key, _ in self.keys]
-        if end is None or end > _TOP_MAX:
+        if self.outer is not None:
+            if end is not None and self.run.charge_group is not None:
+                is_numeric = all(type(key) is Numbers for key in keys)
+                self.run.charge_group(len(batch) // (_NUMBERS_PER_WORK if is_numeric else 1))
+            await self._hold(batch, [Numbers(self.outer.owners(batch)), *keys])
+        elif end is None or end > _TOP_MAX:
             await self._hold(batch, keys)
         else:
             await self._select(batch, keys, max(end, 1))
@@ -150,7 +163,8 @@ class Sort(BatchStage, BlockingStage):
     async def _order(self, blocks: list[_Block]) -> Array:
         """Return the indexes that sort the rows of ``blocks``."""
         count, keys = sum(len(it.rows) for it in blocks), list[tuple[Vector, bool]]()
-        for index, (_, descending) in enumerate(self.keys):
+        directions = [False] * (self.outer is not None) + [it for _, it in self.keys]
+        for index, descending in enumerate(directions):
             if (key := await self._numbers([it.keys[index] for it in blocks], count)) is not None:
                 keys.append((key, descending))
         await self.run.spend(10 + min(count, VECTOR_ROWS) * len(keys) // 10)
@@ -225,7 +239,12 @@ class Sort(BatchStage, BlockingStage):
         self._end_block()
         if not self.blocks:
             return
-        order = (await self._order(self.blocks))[begin:end]
+        order = await self._order(self.blocks)
+        if self.outer is None:
+            order = order[begin:end]
+        elif begin or end is not None:
+            owners = np.concatenate([integers(it.keys[0]) for it in self.blocks]).take(order)
+            order = order[within(self.outer.ranks(owners), begin, end)]
         blocks = [it.rows for it in self.blocks]
         size = BATCH if all(type(it) is RowBatch for it in blocks) else VECTOR_ROWS
         for start in range(0, len(order), size):
