@@ -7,7 +7,7 @@ from typing import Final
 
 from cluster_core.cypher.runtime.context import ResourceUsage
 from cluster_core.cypher.runtime.pipeline import Pipeline
-from cluster_core.cypher.statements import PlanStep
+from cluster_core.cypher.statements import Execution, PlanStep
 
 __all__ = ["explained"]
 
@@ -54,6 +54,13 @@ def _tree(
             scanned=None if spent is None else spent.scanned,
             children=below + inner,
             time_ms=None if spent is None else round(1000 * spent.seconds, 3),
+            execution=None if spent is None else _execution_of(spent),
         )
         below = [step]
     return below
+
+
+def _execution_of(spent: ResourceUsage) -> Execution | None:
+    if spent.column_batches:
+        return "both" if spent.row_loops else "columns"
+    return "rows" if spent.row_loops else None

@@ -20,6 +20,7 @@ __all__ = [
     "CypherResult",
     "CypherTransaction",
     "Effects",
+    "Execution",
     "PlanStep",
     "Program",
     "ResultStream",
@@ -29,6 +30,7 @@ __all__ = [
 
 Access = Literal["read", "write", "schema"]
 """The access that a statement's text requires: that of a reader, a writer or an admin."""
+Execution = Literal["columns", "rows", "both"]
 
 
 class PlanStep(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,6 +46,8 @@ class PlanStep(msgspec.Struct, frozen=True, kw_only=True):
     children: Sequence[PlanStep] = ()
     time_ms: float | None = None
     """The elapsed time in the operator itself, without its input and its subplans."""
+    execution: Execution | None = None
+    """With ``PROFILE``: whether it ran on vectors or on Python objects, unless it had no rows."""
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):

@@ -126,6 +126,8 @@ def _operator(step: PlanStep) -> dict[str, Any]:
     arguments: dict[str, Any] = {"Details": step.details}
     if step.estimated_rows is not None:
         arguments["EstimatedRows"] = float(step.estimated_rows)
+    if step.execution is not None:
+        arguments["Execution"] = step.execution
     operator = {
         "operatorType": step.name,
         "identifiers": list(step.variables),

@@ -546,6 +546,8 @@ class PlanStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """With ``PROFILE``: entries read."""
     time_ms: float | None = None
     """With ``PROFILE``: time in this operator, without its children."""
+    execution: str | None = None
+    """With ``PROFILE``: whether it ran on columns, or row by row."""
     children: list[PlanStep]
 
 

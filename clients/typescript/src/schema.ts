@@ -3522,6 +3522,11 @@ export interface components {
              * @description With `PROFILE`: time in this operator, without its children.
              */
             time_ms?: number | null;
+            /**
+             * Execution
+             * @description With `PROFILE`: whether it ran on columns, or row by row.
+             */
+            execution?: ("columns" | "rows" | "both") | null;
             /** Children */
             children: components["schemas"]["PlanStep"][];
         };

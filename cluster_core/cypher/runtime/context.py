@@ -68,6 +68,9 @@ class ResourceUsage:
     rows: int = 0
     scanned: int = 0
     seconds: float = 0.0
+    row_loops: int = 0
+    """The batches of rows that it produced, and the expressions that it evaluated row by row."""
+    column_batches: int = 0
 
 
 @dataclass(slots=True)
@@ -108,6 +111,8 @@ class ExecutionContext:
         self.governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None
+        self.row_loops = 0
+        """The number of times that a closure was evaluated for several rows."""
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""

@@ -409,15 +409,21 @@ async def _profiled(
     claimed = profile.setdefault(None, ResourceUsage())
     spent = profile.setdefault(operator, ResourceUsage())
 
-    def unclaimed() -> tuple[int, float]:  # nested operators claim their share first
-        return run.store.scanned - claimed.scanned, run.store.steady_s() - claimed.seconds
+    def unclaimed() -> tuple[int, float, int]:  # nested operators claim their share first
+        scanned, loops = run.store.scanned - claimed.scanned, run.row_loops - claimed.row_loops
+        return scanned, run.store.steady_s() - claimed.seconds, loops
 
     before = unclaimed()
     batch = await anext(batches, None)
+    if type(batch) is ColumnBatch:
+        spent.column_batches += 1
+    elif batch:
+        run.row_loops += 1
     after = unclaimed()
     for usage in (claimed, spent):
         usage.scanned += after[0] - before[0]
         usage.seconds += after[1] - before[1]
+        usage.row_loops += after[2] - before[2]
     spent.rows += len(batch or ())
     return batch
 

@@ -159,6 +159,9 @@ async def test_plans_are_in_the_summary(driver: AsyncDriver) -> None:
     assert profiled.profile["rows"] == 2
     assert "time" not in explained.plan
     assert isinstance(profiled.profile["children"][0]["time"], int)
+    written = (await driver.execute_query("PROFILE CREATE (n) DELETE n")).summary.profile
+    assert written is not None
+    assert written["children"][0]["args"]["Execution"] == "rows"
 
 
 @pytest.fixture

@@ -65,6 +65,15 @@ def test_a_profile_shows_the_time_of_each_operator() -> None:
     ]
 
 
+def test_a_profile_shows_whether_an_operator_ran_on_columns() -> None:
+    plan = step("Result", step("Scan", rows=5) | {"execution": "columns"}, rows=5)
+    assert [line.split() for line in shown(plan=plan)[:3]] == [
+        ["operator", "details", "rows", "on"],
+        ["Result", "result", "5"],
+        ["Scan", "scan", "5", "columns"],
+    ]
+
+
 def test_the_error_caret_aligns_after_wide_characters_and_in_long_lines() -> None:
     assert pointer("WITH 1\n'言葉' + m", 2, 8) == "  '言葉' + m\n           ^"
     text, mark = pointer("a" * 500 + "m" + "a" * 500, 1, 501).splitlines()

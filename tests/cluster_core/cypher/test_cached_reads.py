@@ -117,6 +117,24 @@ async def test_profile_has_the_time_of_each_operator(node):
     assert all(step.time_ms > 0 for step in steps)
 
 
+@pytest.mark.parametrize(
+    ("rest", "expected"),
+    [
+        ("RETURN max(n.wide + 1)", {"NodeScan": "columns", "Aggregate": "columns"}),
+        ("RETURN max(apoc.text.base64Encode(toString(n.id)))", {"Aggregate": "both"}),
+        (
+            "RETURN COUNT { (n)-->(m) WHERE apoc.text.base64Encode(toString(m.id)) = '' }",
+            {"Project": "columns", "Expand": "columns", "Filter": "both"},
+        ),
+        ("WITH n ORDER BY n.wide + 1 LIMIT 2 SET n.odd = n.odd", {"Top": "columns", "Set": "rows"}),
+    ],
+)
+async def test_profile_tells_columns_from_rows(node, rest, expected):
+    steps = await plan_of(node, f"PROFILE MATCH (n:N) {rest}")
+    assert {step.name: step.execution for step in steps}.items() >= expected.items()
+    assert not any(step.execution for step in await plan_of(node, f"EXPLAIN MATCH (n:N) {rest}"))
+
+
 async def test_a_lookup_tells_apart_integers_with_one_float_key(node, monkeypatch):
     monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
     await rows_of(node, "MATCH (n:N) RETURN n.id ORDER BY n.wide LIMIT 1")  # builds the index

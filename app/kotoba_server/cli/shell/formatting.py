@@ -25,6 +25,7 @@ _MEASURES: Final = {
     "rows": "rows",
     "scanned": "scanned",
     "time_ms": "ms",
+    "execution": "on",
 }
 
 
@@ -71,8 +72,10 @@ def _print_plan(console: Console, plan: dict[str, Any]) -> None:
     console.print(drawn)
 
 
-def _measure(name: str, value: float | None) -> str:
-    return "" if value is None else f"{value:,.{2 if name == 'time_ms' else 0}f}"
+def _measure(name: str, value: float | str | None) -> str:
+    if value is None or isinstance(value, str):
+        return value or ""
+    return f"{value:,.{2 if name == 'time_ms' else 0}f}"
 
 
 def _steps(step: dict[str, Any], own: str, below: str) -> Iterator[tuple[str, dict[str, Any]]]:

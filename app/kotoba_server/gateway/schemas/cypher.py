@@ -155,6 +155,10 @@ class PlanStep(ResponseModel):
         float | None,
         Field(description="With `PROFILE`: time in this operator, without its children."),
     ] = None
+    execution: Annotated[
+        Literal["columns", "rows", "both"] | None,
+        Field(description="With `PROFILE`: whether it ran on columns, or row by row."),
+    ] = None
     children: list[PlanStep]
 
 

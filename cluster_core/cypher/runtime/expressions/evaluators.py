@@ -131,6 +131,7 @@ class Plain(Evaluator):
         closure, work, makes = self.closure, 1 + self.size // 4, self.makes
         values: list[Datum] = []
         unloaded: dict[int, Element] = {}
+        run.row_loops += len(rows) > 1
         if run.scheduler.is_used_up:
             await run.pause()
         for row in rows:
