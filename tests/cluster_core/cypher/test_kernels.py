@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from itertools import product
+from itertools import permutations, product
 
 import numpy as np
 import pytest
@@ -11,10 +11,11 @@ import pytest
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.runtime.expressions import closures
-from cluster_core.cypher.runtime.expressions.kernels import numbers, predicates
+from cluster_core.cypher.runtime.expressions.kernels import mathematics, numbers, predicates
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
+from tests.cluster_core.cypher.kernel_checks import is_computed
 
 KERNELS = numbers.TABLE | predicates.TABLE
 BIG = 1 << 53
@@ -73,6 +74,35 @@ def test_a_unary_kernel_is_exact_or_declines(name):
     kernel = KERNELS["unary -" if name == "-" else name]
     scalar = FUNCTIONS[name].call if name in FUNCTIONS else closures._UNARY[name]
     assert sum(require_same(kernel(with_a_null(it)), scalar, it) for it in VALUES) > 10
+
+
+def column_of(kind):
+    data = np.array([0, *(it for it in VALUES if type(it) is kind)], kind)
+    return Numbers(data, np.arange(len(data)) == 0)
+
+
+@pytest.mark.parametrize("name", [it for it in mathematics.TABLE if it != "round"])
+async def test_a_mathematical_kernel_is_exact(name):
+    for vector in map(column_of, (int, float)):
+        if name not in ("^", "atan2"):
+            assert await is_computed(mathematics.TABLE, name, vector)
+            continue
+        assert await is_computed(mathematics.TABLE, name, vector, vector)
+        for value in VALUES:
+            for operands in permutations([vector, Scalar(value, len(vector))]):
+                is_number = type(value) is not bool
+                assert await is_computed(mathematics.TABLE, name, *operands) == is_number
+
+
+@pytest.mark.parametrize("places", [1, 2, 6, 15])
+async def test_rounding_goes_by_the_decimal_digits(places):
+    random = np.random.default_rng(places)
+    digits = random.integers(-(10**11), 10**11, 300) // 10 ** random.integers(0, 11, 300)
+    ties = (10 * digits + 5) / 10.0 ** (places + 1)
+    near = [np.nextafter(ties, side) for side in (-np.inf, np.inf)]
+    data = np.concatenate([ties, *near, ties * random.random(300), column_of(float).data])
+    vector = Numbers(data, random.random(len(data)) < 0.05)
+    assert await is_computed(mathematics.TABLE, "round", vector, Scalar(places, len(data)))
 
 
 @pytest.mark.parametrize("seed", range(12))

@@ -31,6 +31,7 @@ from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels import (
     elements,
     lists,
+    mathematics,
     numbers,
     predicates,
     strings,
@@ -47,6 +48,7 @@ Kernels: TypeAlias = Sequence[tuple[Any, bool]]
 
 _TABLES: Final = (
     numbers.TABLE,
+    mathematics.TABLE,
     predicates.TABLE,
     strings.TABLE,
     lists.TABLE,
