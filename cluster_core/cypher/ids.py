@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from math import gcd
-from typing import Final
+from typing import Any, Final
 
 from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.errors import type_error
@@ -27,6 +27,7 @@ __all__ = [
     "entity_id_range",
     "integer_id",
     "integer_id_of",
+    "integer_id_of_words",
     "refuse_numbers",
 ]
 
@@ -40,6 +41,11 @@ def integer_id(name: Name, home: Name) -> int:
     """The id of the entity ``name``. ``home`` is the node itself, or a relationship's source."""
     prefix = int.from_bytes(name[:ID_BYTES]) >> _DROPPED_BITS
     return prefix << _HOME_BITS | home[ID_BYTES - 1] % _HOMES
+
+
+def integer_id_of_words(ids: Any, homes: Any) -> Any:
+    """Like :func:`integer_id`, for arrays of entity ids as unsigned 64-bit words."""
+    return ids >> _DROPPED_BITS << _HOME_BITS | homes % _HOMES
 
 
 def integer_id_of(entity: Entity) -> int:

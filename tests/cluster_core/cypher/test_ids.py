@@ -8,7 +8,9 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.types import partition_of
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.functions import elements
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id, integer_id_of
 from cluster_core.errors import Conflict
 from tests.fuzz.runs import serving
@@ -44,6 +46,19 @@ async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count)
             candidates = candidate_partitions(number, partition_count)
             assert partition_of(home, partition_count) in candidates
             assert len(candidates) == 1 or 64 % partition_count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pattern", ["(a)-[:T]->(x)", "(a)-[x:T]->()"])
+async def test_the_cache_computes_integer_ids_in_arrays(cluster, monkeypatch, pattern):
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    await rows(cluster, "MATCH ()-->()-->() RETURN count(*)")  # builds the cache
+    monkeypatch.setattr(elements, "integer_id", None)
+    found = await rows(
+        cluster, f"MATCH (a:A) OPTIONAL MATCH {pattern} WHERE a.i > 1 RETURN x, id(x)"
+    )
+    assert len(found) == COUNT
+    assert all(number == (element and integer_id_of(element.record)) for element, number in found)
 
 
 @pytest.mark.slow

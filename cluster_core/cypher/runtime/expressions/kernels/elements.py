@@ -10,6 +10,7 @@ import numpy as np
 
 from cluster_core.columns.arrays import Array, gather
 from cluster_core.columns.key_lists import key_lists
+from cluster_core.cypher.ids import integer_id_of_words
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.limits import reserve
 from cluster_core.cypher.runtime.expressions.kernels.lists import lists_of
@@ -72,6 +73,14 @@ def _end(sources: bool, vector: Vector) -> Vector | None:
     return vector.ends(sources=sources) if type(vector) is Relationships else None
 
 
+async def _id(run: ExecutionContext, vector: Vector) -> Vector | None:
+    if not isinstance(vector, Entities) or not run.function_context.integer_ids:
+        return None
+    homes = vector.ends(sources=True) if type(vector) is Relationships else vector
+    ids = integer_id_of_words(vector.table.id.take(vector.codes), homes.table.id.take(homes.codes))
+    return Numbers(ids.astype(np.int64), vector.nulls())
+
+
 def _entry(maps: Vector, key: Vector) -> Vector | None:
     if type(key) is not Scalar or type(name := key.value) is not str:
         return None
@@ -109,6 +118,7 @@ TABLE: Final[Table] = {
     "nodes": _nodes,
     "relationships": _relationships,
     "length": _length,
+    "id": _id,
     "type": _type,
     "startnode": partial(_end, True),
     "endnode": partial(_end, False),
