@@ -30,6 +30,7 @@ from cluster_core.cypher.runtime.vectors import (
     Vector,
     is_nested,
     temporals_of,
+    typed_values,
 )
 from cluster_core.cypher.runtime.vectors.flat import REPEATED_ROWS_MIN
 from cluster_core.cypher.sizes import scalars_weight, weight
@@ -215,6 +216,8 @@ def repeats_in(vector: Vector) -> tuple[Array, Array] | None:
         return DenseIds().assign(vector.indexes)
     if type(vector) is Numbers and vector.mask is None and vector.data.dtype.kind == "i":
         return DenseIds().assign(vector.data)
+    if type(vector) is Objects:
+        vector = temporals_of(vector) or vector
     if is_nested(vector) or type(vector) in (Texts, Temporals):
         keys = _local_keys(vector)
         return None if keys is None else DenseIds().assign(keys)
@@ -249,7 +252,8 @@ class _ColumnIds:
 
     async def assign(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
         if type(vector) is Objects and len(vector) >= REPEATED_ROWS_MIN:
-            vector = temporals_of(vector) or vector
+            vector = temporals_of(vector) or typed_values(vector.items)
+            await run.spend(len(vector) // 8)
         domain, keys = _integer_keys(vector)
         if (typed := self._typed) is not None:
             if keys is not None and self._domain is None:
