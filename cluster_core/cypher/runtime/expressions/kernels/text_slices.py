@@ -82,6 +82,15 @@ def _size_of(vector: Vector) -> int:
     return vector.size_bytes + sum(map(_size_of, vector.children()))
 
 
+def _dictionary_of(strings: Strings) -> tuple[Array, list[Datum]]:
+    """Return each row's index into a list of strings, which are hardly more than the rows."""
+    low, high = int(strings.codes.min()), int(strings.codes.max())
+    if high - low < len(strings) + len(strings) // 8:
+        return strings.codes - low, strings.dictionary[low : high + 1]
+    entries, firsts = DenseIds().assign(strings.codes)
+    return entries, strings.with_codes(strings.codes.take(firsts)).values()
+
+
 class TextCall:
     """One application of a kernel, and its memory until :meth:`close`.
 
@@ -117,16 +126,15 @@ class TextCall:
         if type(vector) is Texts:
             return vector
         if type(vector) is Strings:
-            entries, firsts = DenseIds().assign(vector.codes)
-            items = vector.with_codes(vector.codes.take(firsts)).values()
-        elif type(vector) is Repeated:
-            entries, items = vector.indexes, vector.objects()
+            entries, items = _dictionary_of(vector)
         else:
             items = vector.objects()
-            entries = np.arange(len(vector)) % len(items)
-        if (mask := vector.nulls() if None in items else None) is not None:
-            items = [item or "" for item in items]
-        return Texts(await self._encoded(items), entries, mask)
+            entries = (
+                vector.indexes if type(vector) is Repeated else np.arange(len(vector)) % len(items)
+            )
+        if all(items):
+            return Texts(await self._encoded(items), entries)
+        return Texts(await self._encoded([item or "" for item in items]), entries, vector.nulls())
 
     async def _encoded(self, texts: list[Datum]) -> TextBuffer:
         buffers = []
