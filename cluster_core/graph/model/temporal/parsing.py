@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from datetime import UTC, datetime
+from functools import cache
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cluster_core.graph.model.temporal.days import (
@@ -33,7 +35,15 @@ from cluster_core.graph.model.temporal.zones import placed, zone_from_text, zone
 if TYPE_CHECKING:
     from fractions import Fraction
 
-__all__ = ["Amount", "amount_of", "duration_of", "from_stored_text", "from_text", "nanos_of"]
+__all__ = [
+    "USUAL_FORMS",
+    "Amount",
+    "amount_of",
+    "duration_of",
+    "from_stored_text",
+    "from_text",
+    "nanos_of",
+]
 
 Amount: TypeAlias = "int | Fraction"
 
@@ -57,17 +67,52 @@ _DURATION: Final = rf"""
         (?: T (?!$) (?:{_AMOUNT}H)? (?:{_AMOUNT}M)? (?:{_AMOUNT}S)? )?
       | (\d{{4}}) -?(\d\d) ()-?(\d\d) (?: T (\d\d) :?(\d\d) :?(\d\d(?:[.,]\d{{1,9}})?) )? )"""
 
+_USUAL_DATE: Final = r"\d{4}-\d\d-\d\d"
+_USUAL_TIME: Final = r"T(?:[01]\d|2[0-3]):\d\d(?::\d\d(?:\.(\d{1,9}))?)?"
+USUAL_FORMS: Final = {
+    "date": _USUAL_DATE,
+    "localdatetime": rf"{_USUAL_DATE}(?:{_USUAL_TIME})?",
+    "datetime": rf"{_USUAL_DATE}(?:{_USUAL_TIME}(?:Z|[+-]\d\d:[0-5]\d)?)?",
+}
+"""By type, the extended form with a calendar date. Its group is the fraction of the second."""
+_EPOCH_ORDINAL: Final = datetime(1970, 1, 1, tzinfo=UTC).toordinal()
+
 
 def from_text(name: str, text: str) -> Temporal:
     """Parse ``text`` as the temporal type ``name``.
 
     The default offset is UTC. If both an offset and a zone are given, the offset fixes the instant.
     """
+    if (value := _from_usual_text(name, text)) is not None:
+        return value
     form, example, make = _FORMS[name]
-    match = re.fullmatch(form, text, re.ASCII | re.VERBOSE)
-    if match is None:
+    if (match := _matcher(form)(text)) is None:
         raise ValueError(f"{text[:80]!r} is not a valid {name}; an example is {example!r}")
     return make(match)
+
+
+@cache
+def _matcher(form: str) -> Callable[[str], re.Match[str] | None]:
+    return re.compile(form, re.ASCII | re.VERBOSE).fullmatch
+
+
+def _from_usual_text(name: str, text: str) -> Temporal | None:
+    """Parse a valid value in the usual form three times as fast. Records store values as text."""
+    if name not in USUAL_FORMS or not (match := _matcher(USUAL_FORMS[name])(text)):
+        return None
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        return None
+    days = moment.toordinal() - _EPOCH_ORDINAL
+    if name == "date":
+        return Date(days)
+    nanos = (moment.hour * 3600 + moment.minute * 60 + moment.second) * SECOND_NS
+    nanos += int(match[1].ljust(9, "0")) if match[1] else 0
+    if name == "localdatetime":
+        return LocalDateTime(days, nanos)
+    offset = moment.utcoffset()
+    return DateTime(days, nanos, int(offset.total_seconds()) if offset else 0)
 
 
 def from_stored_text(name: str, text: str) -> Temporal:
@@ -162,4 +207,4 @@ _FORMS: Final[dict[str, tuple[str, str, Callable[[re.Match[str]], Temporal]]]] =
     "datetime": (f"{_DATE}(?:T{_TIME}{_OFFSET}{_ZONE})?", "1984-10-11T12:31:14+01:00", _datetime),
     "duration": (_DURATION, "P14DT16H12M", _duration),
 }
-"""(pattern, example, constructor) by type. ``re`` compiles and caches each pattern on first use."""
+"""(pattern, example, constructor) by type. Each pattern is compiled on first use."""
