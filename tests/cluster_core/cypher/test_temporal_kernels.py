@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from itertools import product
+from importlib.resources import files
+from itertools import pairwise, product
 from random import Random
+from zoneinfo import _zoneinfo
 
 import numpy as np
 import pytest
@@ -23,7 +25,9 @@ from cluster_core.graph.model.temporal import (
     LocalDateTime,
     LocalTime,
     Time,
+    parsing,
     zoned,
+    zones,
 )
 from cluster_core.graph.model.temporal.days import CYCLE_DAYS, DAYS_MAX, civil, days_of
 from cluster_core.graph.model.temporal.types import DAY_NS
@@ -158,6 +162,27 @@ async def test_values_are_made_from_numbers():
     assert await is_computed(TABLE, "unary -", vector_of("duration", random))
 
 
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "Australia/Lord_Howe", "Pacific/Apia", "+05:45"])
+async def test_instants_are_converted_to_a_zone(zone):
+    random, name = Random(zone), Scalar(zone, ROWS)
+    for day in [(2050, 3, 27), (2024, 10, 27), (2024, 4, 6), (2011, 12, 30), (40_002, 7, 1)]:
+        hours = [days_of(*day) * 86_400 + 3600 * (at // 2) - at % 2 for at in range(ROWS)]
+        assert await is_computed(TABLE, "datetime", maps_of(epochSeconds=hours, timezone=zone))
+    for kind, make in MAKERS.items():
+        values = Objects([make(random) for _ in range(ROWS)])
+        maps = Maps({"datetime": values, "timezone": name}, ROWS)
+        assert await is_computed(TABLE, "datetime", maps) == (kind == "datetime")
+
+
+@pytest.mark.slow
+def test_no_zone_changes_its_offset_twice_within_a_day():
+    """The kernels rely on this. Only the library's Python version shows the transitions."""
+    for name in zones._names():
+        with files("tzdata").joinpath(f"zoneinfo/{name}").open("rb") as file:
+            rules = _zoneinfo.ZoneInfo.from_file(file)
+        assert all(later - earlier > 86_400 for earlier, later in pairwise(rules._trans_utc)), name
+
+
 @pytest.mark.parametrize(
     ("name", "entries"),
     [
@@ -170,7 +195,8 @@ async def test_values_are_made_from_numbers():
         ("date", {"epochSeconds": [2]}),
         ("datetime", {"year": 1, "month": 1, "day": 1, "hour": [24]}),
         ("datetime", {"epochSeconds": [INT_MAX]}),
-        ("datetime", {"epochSeconds": [2], "timezone": "Europe/Berlin"}),
+        ("datetime", {"year": [2], "timezone": "Europe/Berlin"}),
+        ("datetime", {"datetime": [2], "timezone": "Z"}),
         ("datetime", {"epochSeconds": [2], "timezone": "+19:00"}),
         ("datetime", {"epochSeconds": [2], "EPOCHSECONDS": 1.5}),
         ("duration", {"days": [2], "hours": 1.5}),
@@ -185,8 +211,8 @@ async def test_one_invalid_or_unusual_row_declines(name, entries):
 
 async def test_mixed_and_extreme_values_decline():
     dates = [Date(0)] * (ROWS - 1)
-    zones = [zoned(0, "Asia/Tokyo"), *[zoned(0, 0)] * (ROWS - 1)]
-    for values in ([*dates, 1], [*dates, LocalTime(0)], [*dates, Date(DAYS_MAX)], zones):
+    mixed = [zoned(0, "Asia/Tokyo"), *[zoned(0, 0)] * (ROWS - 1)]
+    for values in ([*dates, 1], [*dates, LocalTime(0)], [*dates, Date(DAYS_MAX)], mixed):
         assert not await is_computed(TABLE, ".", Objects(values), Scalar("year", ROWS))
 
 
@@ -202,6 +228,9 @@ async def test_text_in_the_extended_form_is_parsed(name, monkeypatch):
     dates = ["2024-02-29", "0000-01-01", "9999-12-31"]
     texts = [None, *map("".join, product(dates, ["", *endings]))] * 8
     assert await is_computed(TABLE, name, Objects(texts))
+    parsed = [repr(parsing.from_text(name, text)) for text in texts if text]
+    monkeypatch.setattr(parsing, "_from_usual_text", lambda *_: None)
+    assert parsed == [repr(parsing.from_text(name, text)) for text in texts if text]
     for other in (
         "2023-02-29",
         "2024-00-01",

@@ -1,7 +1,7 @@
 """Kernels that make temporal values: from epochs, components, text, and other temporal values.
 
-They take the usual forms of ``cypher/temporal/constructors.py``. The others decline, as do named
-time zones and batches with an invalid value.
+They take the usual forms of ``cypher/temporal/constructors.py``. The others decline, as do local
+times in a named zone and batches with an invalid value.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from cluster_core.cypher.runtime.expressions.kernels.text_slices import (
     TextCall,
     text_kernel,
 )
+from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import (
     Maps,
     Scalar,
@@ -37,9 +38,18 @@ from cluster_core.cypher.runtime.vectors import (
 )
 from cluster_core.cypher.runtime.vectors.temporals import FIELDS
 from cluster_core.cypher.temporal.components import UNIT_NS
-from cluster_core.graph.model.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime
-from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
-from cluster_core.graph.model.temporal.zones import zone_from_text
+from cluster_core.graph.model.temporal import (
+    Date,
+    DateTime,
+    Duration,
+    LocalDateTime,
+    LocalTime,
+    Temporal,
+    zoned,
+)
+from cluster_core.graph.model.temporal.parsing import USUAL_FORMS
+from cluster_core.graph.model.temporal.types import DAY_NS, DAY_S, SECOND_NS
+from cluster_core.graph.model.temporal.zones import Zone, zone_from_text
 
 __all__ = ["TABLE"]
 
@@ -59,14 +69,8 @@ _DURATION_UNITS: Final = {
     "milliseconds": ("milliseconds", 1),
 }
 
-_DATE: Final = r"\d{4}-\d\d-\d\d"
-_TIME: Final = r"T\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?"
-_FORMS: Final[dict[type, str]] = {
-    Date: _DATE,
-    LocalDateTime: rf"{_DATE}(?:{_TIME})?",
-    DateTime: rf"{_DATE}(?:{_TIME}(?:Z|[+-]\d\d:[0-5]\d)?)?",
-}
 _PARSING_GROWTH: Final = 8
+_LOOKUP_WORK: Final = 5
 
 
 def _instants(kind: type, mask: Array | None, **fields: Any) -> Temporals | None:
@@ -98,12 +102,44 @@ def _truncated(kind: type, *operands: Vector) -> Vector | None:
     return _converted(kind, Temporals(values.kind, fields, values.mask, values.zone))
 
 
+async def _in_zone(
+    run: ExecutionContext, instants: Temporals, zone: Zone, mask: Array | None
+) -> Temporals | None:
+    """Convert datetimes to the same instants in ``zone``."""
+    utc_s, fraction, _ = instants.order()
+    offset_s = await _offsets(run, utc_s, zone) if isinstance(zone, str) else zone
+    days, seconds = np.divmod(utc_s + offset_s, DAY_S)
+    fields = days, seconds * SECOND_NS + fraction, offset_s
+    return Temporals.of(DateTime, fields, mask, zone if isinstance(zone, str) else "")
+
+
+async def _offsets(run: ExecutionContext, utc_s: Array, zone: str) -> Array:
+    """Look offsets up at both ends of each day, and for each row only on a day when they differ.
+
+    No zone has changed its offset and changed it back within one day.
+    """
+
+    async def looked_up(instants_s: Array) -> Array:
+        offsets = []
+        for instant_s in instants_s.tolist():
+            offsets.append(zoned(instant_s * SECOND_NS, zone).offset_s)
+            await run.spend(_LOOKUP_WORK)
+        return np.array(offsets, np.int64)
+
+    ids, firsts = DenseIds().assign(utc_s // DAY_S)
+    midnights_s = utc_s.take(firsts) // DAY_S * DAY_S
+    before, after = await looked_up(midnights_s), await looked_up(midnights_s + DAY_S)
+    offsets, is_changing = before.take(ids), (before != after).take(ids)
+    offsets[is_changing] = await looked_up(utc_s[is_changing])
+    return offsets
+
+
 # From numbers.
 
 
-def _from_epoch(count: Any, unit_ns: int, offset_s: int, mask: Array | None) -> Temporals | None:
-    days, rest = np.divmod(count + offset_s * (SECOND_NS // unit_ns), DAY_NS // unit_ns)
-    return _instants(DateTime, mask, days=days, nanos=rest * unit_ns, offset_s=offset_s)
+def _from_epoch(count: Array, unit_ns: int, mask: Array | None) -> Temporals | None:
+    days, rest = np.divmod(count, DAY_NS // unit_ns)
+    return _instants(DateTime, mask, days=days, nanos=rest * unit_ns)
 
 
 def _integers(vector: Vector) -> Array | None:
@@ -117,7 +153,7 @@ def _integers(vector: Vector) -> Array | None:
 def _from_millis(millis: Vector) -> Vector | None:
     if (count := _integers(millis)) is None:
         return None
-    return _from_epoch(count, UNIT_NS["millisecond"], 0, millis.nulls())
+    return _from_epoch(count, UNIT_NS["millisecond"], millis.nulls())
 
 
 def _from_seconds(seconds: Vector, nanos: Vector) -> Vector | None:
@@ -160,32 +196,36 @@ def _amounts(entries: dict[str, Vector]) -> dict[str, Array] | None:
     return amounts
 
 
-def _offset_of(zone: Vector) -> int | None:
-    if type(zone) is not Scalar or type(zone.value) is not str:
+def _zone_of(vector: Vector) -> Zone | None:
+    if type(vector) is not Scalar or type(vector.value) is not str:
         return None
     try:
-        offset_s = zone_from_text(zone.value)
+        return zone_from_text(vector.value)
     except ValueError:
         return None
-    return offset_s if isinstance(offset_s, int) else None
 
 
-def _from_map(kind: type, maps: Maps) -> Vector | None:
-    entries, offset_s = _entries(maps), 0
+async def _from_map(kind: type, run: ExecutionContext, maps: Maps) -> Vector | None:
+    entries = _entries(maps)
     if len(entries) < len(maps.entries):
         return None
-    if kind is DateTime and "timezone" in entries:
-        if (given := _offset_of(entries.pop("timezone"))) is None:
+    given = entries.pop("timezone", None) if kind is DateTime else None
+    if (zone := 0 if given is None else _zone_of(given)) is None:
+        return None
+    if given is not None and entries.keys() == {"datetime"}:
+        source = temporals_of(entries["datetime"])
+        if source is None or source.kind is not DateTime or source.zone or np.any(source.mask):
             return None
-        offset_s = given
+        return await _in_zone(run, source, zone, maps.mask) if len(source) == len(maps) else None
     if not (amounts := _amounts(entries)):
         return None
     if kind is DateTime and len(amounts) == 1 and (key := min(amounts)) in _EPOCH_NS:
-        return _from_epoch(amounts[key], _EPOCH_NS[key], offset_s, maps.mask)
+        utc = _from_epoch(amounts[key], _EPOCH_NS[key], maps.mask)
+        return utc if utc is None or not zone else await _in_zone(run, utc, zone, maps.mask)
     names = _COMPONENTS[: min(len(amounts), 3 if kind is Date else 6)]
-    if amounts.keys() != set(names):
+    if amounts.keys() != set(names) or isinstance(zone, str):
         return None
-    return _from_components(kind, [amounts[it] for it in names], maps.mask, offset_s=offset_s)
+    return _from_components(kind, [amounts[it] for it in names], maps.mask, offset_s=zone)
 
 
 def _duration(maps: Vector) -> Vector | None:
@@ -209,9 +249,11 @@ async def _from_text(kind: type, call: TextCall, vector: Vector) -> Vector:
     return await call.mapped([vector], partial(_parsed, kind), growth=_PARSING_GROWTH)
 
 
-def _parsed(kind: type, texts: TextBuffer) -> Vector:
+def _parsed(kind: type[Temporal], texts: TextBuffer) -> Vector:
     """Read the extended form of ISO 8601, in which each digit has a fixed place."""
-    matches = arrow.call("match_substring_regex", texts.as_arrow(), pattern=rf"\A{_FORMS[kind]}\z")
+    matches = arrow.call(
+        "match_substring_regex", texts.as_arrow(), pattern=rf"\A{USUAL_FORMS[kind.name]}\z"
+    )
     if not arrow.numbers_in(matches).all():
         raise Declined
     data, starts, ends = texts.data, texts.offsets[:-1], texts.offsets[1:]
@@ -237,7 +279,7 @@ async def _constructed(kind: type, run: ExecutionContext, source: Vector) -> Vec
     if len(source) < ROWS_MIN:
         return None
     if type(source) is Maps:
-        return _from_map(kind, source)
+        return await _from_map(kind, run, source)
     if (values := _converted(kind, source)) is not None:
         return values
     return await text_kernel(partial(_from_text, kind))(run, source)
