@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, Postings, gather
+from cluster_core.columns.arrays import EMPTY, Array, Postings, gather
 
 __all__ = ["Adjacency", "PairIndex", "pair_keys"]
 
@@ -26,42 +27,43 @@ _WINDOW_STRIDE: Final = 40_503
 class Adjacency:
     """Edges sorted by their *near* and then their far end. A *place* is a position in that order.
 
-    ``edges`` has the number of the edge at each place, or is the number of the first if they are
-    consecutive. ``fars`` has the other end of each edge, by edge number.
+    It is made from the result of :meth:`arrays`, which a data file can hold.
     """
 
-    def __init__(self, nears: Array, edges: Array | int, fars: Array) -> None:
-        self._edges = edges
-        self._nears: Array | None = None
-        self._offsets: Array | None = None
-        self._low = int(nears[0]) - 1 if len(nears) else 0
-        self.count: Final = len(nears)
-        self.size_bytes = 0
-        if isinstance(edges, int):
-            self._fars = fars[edges : edges + len(nears)]
+    def __init__(self, arrays: Sequence[Array]) -> None:
+        bounds, self._edges, self._fars, self._offsets, self._nears = arrays
+        self._low, self._first_edge = bounds.tolist()
+        self.count: Final = len(self._fars)
+        self.size_bytes: Final = sum(it.nbytes for it in arrays)
+
+    @staticmethod
+    def arrays(nears: Array, fars: Array, first_edge: int, *, is_sorted: bool) -> list[Array]:
+        """Index consecutive edges, given their ends."""
+        edges = EMPTY
+        if is_sorted:
+            fars = fars.copy()
         else:
-            self._fars = fars.take(edges)
-            self.size_bytes += edges.nbytes + self._fars.nbytes
-        if len(nears) and nears[-1] - self._low <= _DENSE_SHARE * len(nears):
-            # The first and the last list are empty, and stand for all vertices out of range.
-            counts = np.bincount(nears - self._low, minlength=int(nears[-1]) - self._low + 2)
-            self._offsets = np.concatenate([[0], counts.cumsum()]).astype(np.int32)
-            self.size_bytes += self._offsets.nbytes
-        else:
-            self._nears = nears.astype(np.int64)
-            self.size_bytes += self._nears.nbytes
+            order = pair_keys(nears, fars).argsort()
+            nears, fars, edges = nears.take(order), fars.take(order), order.astype(np.int32)
+            edges += first_edge
+        low = int(nears[0]) - 1 if len(nears) else 0
+        bounds = np.array([low, first_edge])
+        if not len(nears) or nears[-1] - low > _DENSE_SHARE * len(nears):
+            return [bounds, edges, fars, EMPTY, nears.astype(np.int64)]
+        # The first and the last list are empty, and stand for all vertices out of range.
+        counts = np.bincount(nears - low, minlength=int(nears[-1]) - low + 2)
+        return [bounds, edges, fars, np.concatenate([[0], counts.cumsum()]).astype(np.int32), EMPTY]
 
     def ranges(self, vertices: Array) -> tuple[Array, Array]:
         """Return the first place and the degree of each vertex."""
-        if self._offsets is None:
-            assert self._nears is not None
+        if not len(self._offsets):
             return Postings(self._nears).ranges(vertices, vertices)
         lists = vertices - self._low
         starts = self._offsets[:-1].take(lists, mode="clip").astype(np.int64)
         return starts, self._offsets[1:].take(lists, mode="clip") - starts
 
     def edges(self, places: Array) -> Array:
-        return places + self._edges if isinstance(self._edges, int) else gather(self._edges, places)
+        return gather(self._edges, places) if len(self._edges) else places + self._first_edge
 
     def fars(self, places: Array) -> Array:
         return gather(self._fars, places)
@@ -75,13 +77,17 @@ class PairIndex:
     window, which stays in the processor's cache.
     """
 
-    def __init__(self, sources: Array, targets: Array) -> None:
-        self._pairs = Postings(np.sort(pair_keys(sources, targets)))
+    def __init__(self, arrays: Sequence[Array]) -> None:
+        self._pairs, self._filters = Postings(arrays[0]), arrays[1:]
+        self.size_bytes: Final = sum(it.nbytes for it in arrays)
+
+    @staticmethod
+    def arrays(sources: Array, targets: Array) -> list[Array]:
         size = 1 << min(len(sources).bit_length() + 3, _FILTER_BITS_MAX)
-        self._filters = np.zeros(size, np.bool_), np.zeros(size, np.bool_)
-        for bits, ends in zip(self._filters, ((sources, targets), (targets, sources)), strict=True):
+        filters = np.zeros(size, np.bool_), np.zeros(size, np.bool_)
+        for bits, ends in zip(filters, ((sources, targets), (targets, sources)), strict=True):
             bits[_filter_places(ends[0].astype(np.int64), ends[1], size)] = True
-        self.size_bytes: Final = self._pairs.size_bytes + 2 * size
+        return [np.sort(pair_keys(sources, targets)), *filters]
 
     def ranges(self, sources: Array, targets: Array) -> tuple[Array, Array, Array]:
         """Return the indexes of some pairs, with their first places and numbers of edges.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,6 +21,7 @@ __all__ = [
     "gather",
     "hashed",
     "spread",
+    "take_bytes",
 ]
 
 Array: TypeAlias = NDArray[Any]
@@ -29,11 +30,18 @@ Spend: TypeAlias = Callable[[int], Awaitable[None]]
 
 T = TypeVar("T")
 
+
+class Takes(Protocol):
+    def take(self, places: Array, /) -> Array: ...
+
+
 VECTOR_ROWS: Final = 50_000
 """The most elements that one call handles on the event loop. Sorting them takes about 4 ms."""
 
 EMPTY: Final[Array] = np.zeros(0, np.int64)
 
+_SHORT_BYTES: Final = 16
+"""Shorter ranges are gathered byte by byte, which is faster than a slice for each."""
 _THREAD: Final = ThreadPoolExecutor(1, "columns")
 _GOLDEN: Final = np.uint64(0x9E3779B97F4A7C15)
 
@@ -49,7 +57,7 @@ async def compute(size: int, work: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)
 
 
-def gather(numbers: Array, places: Array) -> Array:
+def gather(numbers: Takes, places: Array) -> Array:
     """Read 32-bit stored numbers as 64-bit ones, which numpy indexes with at no further cost."""
     return numbers.take(places).astype(np.int64)
 
@@ -67,6 +75,16 @@ def spread(starts: Array, counts: Array) -> tuple[Array, Array]:
     places = (starts - counts.cumsum() + counts).take(owners)
     places += np.arange(len(owners))
     return owners, places
+
+
+def take_bytes(data: bytes, starts: Array, lengths: Array) -> bytes:
+    """Join ranges of ``data``."""
+    ends = starts + lengths
+    if len(starts) and (starts[1:] == ends[:-1]).all():
+        return bytes(data[starts[0] : ends[-1]])
+    if lengths.sum() <= _SHORT_BYTES * len(starts):
+        return np.frombuffer(data, np.uint8).take(spread(starts, lengths)[1]).tobytes()
+    return b"".join(map(data.__getitem__, map(slice, starts.tolist(), ends.tolist())))
 
 
 def cuts(counts: Array, sizes: Iterator[int]) -> Iterator[slice]:

@@ -1,14 +1,22 @@
-"""Builder of a generation's base, from the records of one snapshot."""
+"""Builder of a generation's base, which writes it to a data file in one pass over its input.
+
+Vertices are sorted by kind and written first, which gives them their numbers. Edges wait in a
+scratch file until then, and are sorted by kind and by the numbers of their ends. Besides the
+sorter's buffers, only the directory of the vertices is in memory.
+"""
 
 from __future__ import annotations
 
-from array import array
-from functools import reduce
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing
+from functools import partial, reduce
 from itertools import accumulate
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
+from cluster_core.columns import external_sort
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import (
     VECTOR_ROWS,
@@ -17,11 +25,14 @@ from cluster_core.columns.arrays import (
     compute,
     gather,
     hashed,
-    spread,
+    take_bytes,
 )
-from cluster_core.columns.generation import Generation
-from cluster_core.columns.statistics import EdgeEnds
-from cluster_core.columns.table import Kinds, Table
+from cluster_core.columns.data_file import Appender, DataFile
+from cluster_core.columns.external_sort import Rows, Sorter, Spool
+from cluster_core.columns.generation import DIRECTORY, Generation
+from cluster_core.columns.manifest import SavedBase, SavedGeneration, SavedTable
+from cluster_core.columns.pages import PagesWriter
+from cluster_core.columns.table import EDGE_TOPOLOGY, HEADS, VERTEX_TOPOLOGY, Kinds
 from cluster_core.common.types import ID_BYTES, Timestamp
 from cluster_core.graph.model.records import (
     EDGE,
@@ -43,7 +54,10 @@ TAIL_ROWS_MIN: Final = 256
 _BATCH_BYTES: Final = 16 << 20
 """The stored size of the rows of one batch, which makes batches of large vertices shorter."""
 _BATCH_ROWS_MIN: Final = 1_000
-_ROW_BYTES: Final = 44
+_VERTEX_BYTES: Final = 56
+"""The memory for a vertex at the peak: its id and kind, and its entries in two directories."""
+_SORT_COPIES: Final = 4
+"""Sorting takes so many times the size of the rows."""
 
 _SOURCE, _TARGET, _EDGE_LABELS = list(accumulate(EDGE_RECORD_HEAD))[1:4]
 _VERTEX_LABELS: Final = sum(VERTEX_RECORD_HEAD[:-1])
@@ -61,7 +75,8 @@ class _Page:
 
     def __init__(self, records: list[bytes]) -> None:
         self.records = records
-        self.joined = np.frombuffer(b"".join([*records, bytes(_WORD * _LABEL_WORDS_MAX)]), np.uint8)
+        self.content = b"".join([*records, bytes(_WORD * _LABEL_WORDS_MAX)])
+        self.joined = np.frombuffer(self.content, np.uint8)
         self.words: Array = np.ndarray(len(self.joined) - _WORD + 1, "<u8", self.joined, 0, (1,))
         """The eight bytes at each offset."""
         self.lengths = np.fromiter(map(len, records), np.int64, len(records))
@@ -102,140 +117,209 @@ class _Page:
         return [kinds.code_of(record_labels(self.records[it])) for it in chosen.tolist()]
 
 
-class _Rows:
-    """The vertices or the edges collected so far, in the order of their arrival."""
+class _TableWriter:
+    """Writes the sorted blocks of a table."""
 
-    def __init__(self) -> None:
-        self.kinds = Kinds()
-        self.kind = array("i")
-        self.length = array("i")
-        self.ids = bytearray()
-        self.payloads = bytearray()
+    def __init__(self, output: Appender, kinds: Kinds, topology: tuple[Any, ...]) -> None:
+        self.counts = np.zeros(len(kinds.names), np.int64)
+        self.sizes = np.zeros(len(kinds.names))
+        """The rows of each kind, and the bytes of their payloads."""
+        self.end = 1
+        self._output = output
+        self._kinds = kinds
+        self._topology = PagesWriter(output, topology)
+        self._heads = PagesWriter(output, HEADS)
+        self._blocks: list[tuple[int, int, int, int]] = []
 
-    def add(self, ids: Array, kinds: Array, lengths: Array, payloads: bytes) -> None:
-        self.ids += ids.tobytes()
-        self.kind.frombytes(kinds.astype(np.int32).tobytes())
-        self.length.frombytes(lengths.astype(np.int32).tobytes())
-        self.payloads += payloads
+    async def add(self, block: Rows, written: Array, *topology: Array) -> None:
+        kinds, lengths = block.fields["kind"], block.fields["length"]
+        await self._topology.add(*topology)
+        await self._heads.add(block.starts(), lengths, written)
+        self._blocks.append((self.end, *await self._output.add(block.payloads)))
+        self.end += len(kinds)
+        present = slice(kinds[0], kinds[-1] + 1)
+        self.counts[present] += np.bincount(kinds - kinds[0])
+        self.sizes[present] += np.bincount(kinds - kinds[0], lengths)
 
-    def table(self, order: Array, tail_rows: int) -> Table:
-        """Return a table of the rows that ``order`` lists, which must be sorted by kind."""
-        table = Table(self.kinds, 1 + len(order), tail_rows, self.payloads)
-        base, lengths = slice(1, table.base_end), np.frombuffer(self.length, np.int32)
-        table.id[base] = np.frombuffer(self.ids, np.uint64).take(order)
-        table.kind[base] = np.frombuffer(self.kind, np.int32).take(order)
-        table.length[base] = lengths.take(order)
-        table.start[base] = (lengths.cumsum(dtype=np.int64) - lengths).take(order)
-        codes = np.arange(len(self.kinds.names) + 1, dtype=np.int32)
-        table.bounds = table.kind[: table.base_end].searchsorted(codes).tolist()
-        return table
+    async def finish(self) -> SavedTable:
+        topology, heads = await self._topology.finish(), await self._heads.finish()
+        await self._output.flush()
+        blocks = await self._output.file.save(np.array(self._blocks, np.int64).reshape(-1, 4).T)
+        bounds = [0, *(self.counts.cumsum() + 1).tolist()]
+        return SavedTable(self._kinds.names, bounds, topology, heads, blocks)
+
+
+class _Numbers:
+    """Finds vertices by id. A hash table finds most, and a binary search the others."""
+
+    def __init__(self, ids: Array) -> None:
+        self.directory = Postings().extended(ids[1:], np.arange(1, len(ids), dtype=np.int32))
+        self._ids = ids
+        self._bits = len(ids).bit_length() + 1
+        self._slots = np.zeros(1 << self._bits, np.int32)
+        self._slots[hashed(self.directory.keys, self._bits)] = self.directory.items
+
+    def of(self, ids: Array) -> Array:
+        found: Array = self._slots.take(hashed(ids := ids.copy(), self._bits))
+        missed = (self._ids.take(found) != ids).nonzero()[0]
+        found[missed] = self.directory.lookup(ids.take(missed))
+        return found
 
 
 class Builder:
-    """Collects the versions that are visible at ``timestamp``, in any order."""
+    """Collects the versions that are visible at ``timestamp``, in any order. Raises CacheFailed.
 
-    def __init__(self, timestamp: Timestamp) -> None:
+    ``reserve`` is told the memory that the build needs, and ``rest`` is awaited between its steps.
+    """
+
+    def __init__(
+        self,
+        timestamp: Timestamp,
+        file: DataFile,
+        scratch: DataFile,
+        reserve: Callable[[int], None],
+        rest: Callable[[int], Awaitable[None]],
+    ) -> None:
+        self.vertex_kinds: Final = Kinds()
+        self.edge_kinds: Final = Kinds()
         self._timestamp = timestamp
-        self._vertices = _Rows()
-        self._edges = _Rows()
-        self._written = bytearray()
-        """The timestamp of each vertex's version."""
-        self._ends = bytearray()
+        self._reserve = reserve
+        self._rest = rest
+        self._output = Appender(file)
+        self._scratch = Appender(scratch)
+        self._vertices = Sorter(self._scratch)
+        self._edges = Spool(self._scratch)
+        self._vertex_count = self._edge_count = self._size_bytes = 0
 
-    @property
-    def rows(self) -> int:
-        return len(self._vertices.kind) + len(self._edges.kind)
+    # Input.
 
-    @property
-    def size_bytes(self) -> int:
-        """About the size that the generation's tables will have."""
-        return _ROW_BYTES * self.rows + len(self._vertices.payloads) + len(self._edges.payloads)
-
-    def add(self, ids: Array, timestamps: Array, records: list[bytes]) -> None:
+    async def add(self, ids: Array, timestamps: Array, records: list[bytes]) -> None:
         page = _Page(records)
         forms = page.joined.take(page.starts)
-        chosen = (forms & KIND_MASK == VERTEX).nonzero()[0]
-        self._add_vertices(page, ids.take(chosen), chosen, forms.take(chosen) == VERTEX)
-        self._written += timestamps.take(chosen).tobytes()
-        chosen = (forms == EDGE).nonzero()[0]
-        self._add_first_edges(page, ids.take(chosen), chosen)
+        if len(chosen := (forms & KIND_MASK == VERTEX).nonzero()[0]):
+            is_first, kinds = forms.take(chosen) == VERTEX, np.zeros(len(chosen), np.int32)
+            kinds[is_first] = page.kinds(chosen[is_first], _VERTEX_LABELS, self.vertex_kinds)
+            kinds[~is_first] = page.kinds_singly(chosen[~is_first], self.vertex_kinds)
+            payloads = b"".join(map(records.__getitem__, chosen.tolist()))
+            lengths = page.lengths.take(chosen)
+            await self.add_vertices(ids[chosen], timestamps[chosen], kinds, lengths, payloads)
+        if len(chosen := (forms == EDGE).nonzero()[0]):
+            await self.add_edges(self._first_edges(page, ids.take(chosen), chosen))
         if len(chosen := ((forms & KIND_MASK == EDGE) & (forms != EDGE)).nonzero()[0]):
-            edges = map(split_edge, map(records.__getitem__, chosen.tolist()))
-            labels, ends, properties = zip(*edges, strict=True)
-            kinds = np.array([self._edges.kinds.code_of((label,)) for label in labels])
-            sizes = np.fromiter(map(len, properties), np.int32)
-            self._edges.add(ids[chosen], kinds, sizes, b"".join(properties))
-            self._ends += b"".join(ends)
+            await self.add_edges(self._later_edges(page, ids.take(chosen), chosen))
 
-    def _add_vertices(self, page: _Page, ids: Array, chosen: Array, is_first: Array) -> None:
-        rows, kinds = self._vertices, np.zeros(len(chosen), np.int32)
-        kinds[is_first] = page.kinds(chosen[is_first], _VERTEX_LABELS, rows.kinds)
-        kinds[~is_first] = page.kinds_singly(chosen[~is_first], rows.kinds)
-        payloads = b"".join(map(page.records.__getitem__, chosen.tolist()))
-        rows.add(ids, kinds, page.lengths.take(chosen), payloads)
-
-    def _add_first_edges(self, page: _Page, ids: Array, chosen: Array) -> None:
+    def _first_edges(self, page: _Page, ids: Array, chosen: Array) -> Rows:
         """This is :func:`split_edge` on arrays of first versions."""
         starts = page.starts.take(chosen)
         heads = _EDGE_LABELS + page.label_sizes(starts + _EDGE_LABELS)
         sizes = page.lengths.take(chosen) - heads
-        payloads = page.joined.take(spread(starts + heads, sizes)[1]).tobytes()
-        self._edges.add(ids, page.kinds(chosen, _EDGE_LABELS, self._edges.kinds), sizes, payloads)
-        ends = np.stack([page.words[starts + _SOURCE], page.words[starts + _TARGET]], axis=1)
-        self._ends += ends.tobytes()
+        sources, targets = (page.words[starts + it].byteswap() for it in (_SOURCE, _TARGET))
+        kinds = page.kinds(chosen, _EDGE_LABELS, self.edge_kinds)
+        payloads = take_bytes(page.content, starts + heads, sizes)
+        return Rows.of(ids, sources, targets, kinds, sizes, payloads)
+
+    def _later_edges(self, page: _Page, ids: Array, chosen: Array) -> Rows:
+        edges = map(split_edge, map(page.records.__getitem__, chosen.tolist()))
+        labels, ends, properties = zip(*edges, strict=True)
+        kinds = np.array([self.edge_kinds.code_of((label,)) for label in labels])
+        sources, targets = np.frombuffer(b"".join(ends), ">u8").reshape(-1, 2).T
+        sizes = np.fromiter(map(len, properties), np.int32)
+        return Rows.of(ids, sources, targets, kinds, sizes, b"".join(properties))
+
+    async def add_vertices(
+        self, ids: Array, timestamps: Array, kinds: Array, lengths: Array, records: bytes
+    ) -> None:
+        arrivals = np.arange(self._vertex_count, self._vertex_count + len(ids))
+        self._vertex_count += len(ids)
+        self._count(rows := Rows.of(ids, arrivals, timestamps, kinds, lengths, records))
+        await self._vertices.add(rows)
+
+    async def add_edges(self, rows: Rows) -> None:
+        """``major`` and ``minor`` are the ids of the source and of the target."""
+        self._edge_count += len(rows.fields)
+        self._count(rows)
+        await self._edges.add(rows)
+
+    def _count(self, rows: Rows) -> None:
+        self._size_bytes += rows.size_bytes
+        buffered = _SORT_COPIES * min(self._size_bytes, external_sort.RUN_BYTES)
+        self._reserve(buffered + _VERTEX_BYTES * self._vertex_count)
+
+    # Output.
 
     async def finish(self) -> Generation:
-        return await compute(self.rows, self._generation)
+        vertices = _TableWriter(self._output, self.vertex_kinds, VERTEX_TOPOLOGY)
+        numbers = await self._write_vertices(vertices)
+        directory = PagesWriter(self._output, DIRECTORY)
+        for begin in range(0, self._vertex_count, VECTOR_ROWS):
+            await directory.add(*(it[begin : begin + VECTOR_ROWS] for it in numbers.directory))
+        sorter = await self._numbered_edges(numbers)
+        del numbers
+        edges = _TableWriter(self._output, self.edge_kinds, EDGE_TOPOLOGY)
+        ends, looped = await self._write_edges(edges, sorter, vertices.counts)
+        base = SavedBase(
+            floor=self._timestamp,
+            tail_rows=max(TAIL_ROWS_MIN, (vertices.end + edges.end) // TAIL_SHARE),
+            batch_rows=min(map(_batch_rows, (vertices, edges))),
+            directory=await directory.finish(),
+            vertices=await vertices.finish(),
+            edges=await edges.finish(),
+            ends=[(*key, count) for key, count in ends.items()],
+            looped=looped,
+            omits_edges=edges.end - 1 < self._edge_count,
+            size_bytes=self._output.file.end,
+        )
+        return await Generation.open(self._output.file, SavedGeneration(base))
 
-    def _generation(self) -> Generation:
-        tail_rows = max(TAIL_ROWS_MIN, self.rows // TAIL_SHARE)
-        order = _stable_order(np.frombuffer(self._vertices.kind, np.int32))
-        vertices = self._vertices.table(order, tail_rows)
-        vertices.begin[1 : vertices.base_end] = np.frombuffer(self._written, np.int64).take(order)
-        ids = vertices.id[1 : vertices.base_end]
-        directory = Postings().extended(ids, np.arange(1, vertices.base_end, dtype=np.int32))
+    async def _write_vertices(self, table: _TableWriter) -> _Numbers:
+        ids = np.zeros(1 + self._vertex_count, np.uint64)
+        async with aclosing(self._vertices.blocks()) as blocks:
+            async for block in blocks:
+                fields = block.fields
+                ids[table.end : table.end + len(fields)] = fields["id"]
+                await table.add(block, fields["minor"], fields["id"], fields["kind"])
+                await self._rest(len(fields))
+        return await compute(len(ids), partial(_Numbers, ids))
 
-        ends = _look_up(vertices, directory, np.frombuffer(self._ends, ">u8"))
-        sources, targets = ends[0::2], ends[1::2]
-        order = ((sources != 0) & (targets != 0)).nonzero()[0]  # see Generation.change_edge
-        order = order.take(pair_keys(sources, targets).take(order).argsort())
-        kinds = np.frombuffer(self._edges.kind, np.int32)
-        order = order.take(_stable_order(kinds.take(order)))
+    async def _numbered_edges(self, numbers: _Numbers) -> Sorter:
+        """An edge whose end is missing is left out, as in :meth:`Generation.change_edge`."""
+        sorter = Sorter(self._scratch)
+        async with aclosing(self._edges.parts()) as parts:
+            async for rows in parts:
+                fields = rows.fields
+                fields["major"], fields["minor"] = map(
+                    numbers.of, (fields["major"], fields["minor"])
+                )
+                is_kept = (fields["major"] != 0) & (fields["minor"] != 0)
+                await sorter.add(
+                    rows if is_kept.all() else rows.take(is_kept.nonzero()[0], rows.starts())
+                )
+                await self._rest(len(fields))
+        return sorter
 
-        generation = Generation(self._timestamp, vertices, self._edges.table(order, tail_rows))
-        generation.directory, generation.omits_edges = directory, len(order) < len(kinds)
-        base = slice(1, generation.edges.base_end)
-        generation.source[base], generation.target[base] = sources.take(order), targets.take(order)
-        generation.looped = set(np.unique(kinds[sources == targets]).tolist())
-        generation.ends = EdgeEnds(vertices, generation.edges, generation.source, generation.target)
-        generation.batch_rows = min(map(_batch_rows, (vertices, generation.edges)))
-        return generation
+    async def _write_edges(
+        self, table: _TableWriter, sorter: Sorter, vertex_counts: Array
+    ) -> tuple[Counter[tuple[bool, int, int]], set[int]]:
+        """Return the counts for :attr:`SavedBase.ends`, and the kinds with a self-loop."""
+        ends, looped = Counter[tuple[bool, int, int]](), set[int]()
+        vertex_ends = vertex_counts.cumsum()
+        async with aclosing(sorter.blocks()) as blocks:
+            async for block in blocks:
+                ids, kinds = block.fields["id"], block.fields["kind"]
+                sources, targets = (block.fields[it].astype(np.int32) for it in ("major", "minor"))
+                await table.add(block, np.zeros(len(ids), np.int64), ids, sources, targets)
+                looped.update(np.unique(kinds[sources == targets]).tolist())
+                for is_source, numbers in ((True, sources), (False, targets)):
+                    pairs = pair_keys(kinds, vertex_ends.searchsorted(numbers))
+                    distinct, counts = np.unique(pairs, return_counts=True)
+                    for pair, count in zip(distinct.tolist(), counts.tolist(), strict=True):
+                        ends[is_source, pair >> 32, pair & 0xFFFFFFFF] += count
+                await self._rest(len(ids))
+        return ends, looped
 
 
-def _look_up(vertices: Table, directory: Postings, ids: Array) -> Array:
-    """Return the numbers of vertices. A hash table finds most, and a binary search the others."""
-    bits = len(directory.keys).bit_length() + 2
-    slots, numbers = np.zeros(1 << bits, np.int32), np.zeros(len(ids), np.int32)
-    slots[hashed(directory.keys, bits)] = directory.items
-    for begin in range(0, len(ids), VECTOR_ROWS):
-        some = ids[begin : begin + VECTOR_ROWS].astype(np.uint64)
-        found = slots.take(hashed(some, bits))
-        missed = (vertices.id.take(found) != some).nonzero()[0]
-        found[missed] = directory.lookup(some.take(missed))
-        numbers[begin : begin + VECTOR_ROWS] = found
-    return numbers
-
-
-def _stable_order(kinds: Array) -> Array:
-    """Sort by kind. numpy uses a radix sort for 16 bits, which is five times as fast."""
-    is_short = kinds.max(initial=0) <= np.iinfo(np.uint16).max
-    return (kinds.astype(np.uint16) if is_short else kinds).argsort(kind="stable")
-
-
-def _batch_rows(table: Table) -> int:
+def _batch_rows(table: _TableWriter) -> int:
     """Return the rows per batch that keep the kind with the largest records within the bound."""
-    sizes = np.bincount(table.kind[: table.base_end], table.length[: table.base_end])
-    counts = np.diff(table.bounds)[: len(sizes)]
-    heavy = sizes > _BATCH_BYTES
-    rows = (_BATCH_BYTES * counts[heavy] / sizes[heavy]).min(initial=VECTOR_ROWS)
+    heavy = table.sizes > _BATCH_BYTES
+    rows = (_BATCH_BYTES * table.counts[heavy] / table.sizes[heavy]).min(initial=VECTOR_ROWS)
     return max(int(rows), _BATCH_ROWS_MIN)

@@ -5,7 +5,8 @@ all of them up to some timestamp are known, so none ever arrives below a reader.
 full, a new generation replaces this one; running statements keep the old one.
 
 Adjacency lists, property columns and value indexes are *derived* from the tables on first use, and
-evicted in least-recently-used order.
+saved in the generation's data file. Everything but the tail can be evicted and read back. What a
+running statement *holds* is not evicted, except for the saved chunks of its columns.
 """
 
 from __future__ import annotations
@@ -13,24 +14,42 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections import Counter, OrderedDict
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from contextlib import aclosing, suppress
 from operator import attrgetter
-from typing import Any, Final, NamedTuple, Protocol, TypeVar, cast
+from typing import Final, NamedTuple, Protocol, TypeVar, cast
 from weakref import WeakSet, WeakValueDictionary
 
 import numpy as np
 
+from cluster_core.columns.adjacency import Adjacency, PairIndex
 from cluster_core.columns.arrays import Array, Postings, gather
+from cluster_core.columns.data_file import DataFile, NoRoom
+from cluster_core.columns.manifest import SavedColumn, SavedGeneration
+from cluster_core.columns.pages import Paged, Pages, Pin
+from cluster_core.columns.properties import PropertyColumn
+from cluster_core.columns.similarity import Similarity
 from cluster_core.columns.statistics import CacheStatistics, EdgeEnds
 from cluster_core.columns.table import Table
+from cluster_core.columns.value_index import ValueIndex
+from cluster_core.columns.vector_column import VectorColumn
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.graph.model.records import record_labels, split_edge
 
-__all__ = ["Generation", "Version", "WantedColumn", "WantedIndex"]
+__all__ = ["DIRECTORY", "Generation", "Sized", "Version", "WantedColumn", "WantedIndex"]
 
-_VERTEX_BYTES: Final = 20
-"""A base vertex has a timestamp and an entry in the directory, besides its row."""
-_EDGE_BYTES: Final = 8
+DIRECTORY: Final = (np.uint64, np.int32)
+"""The ids of the base vertices in order, and their numbers."""
+_TOPOLOGY: Final = (Pin, Adjacency, PairIndex)
+_TOPOLOGY_SHARE: Final = 2
+"""The topology keeps the budget divided by this, however much else is read."""
+_STREAM_SHARE: Final = 4
+"""The same for blocks, and for the columns of running statements."""
+_PRELOADED_BLOCKS: Final = 16
+_FILE_GROWTH: Final = 8
+_FILE_BYTES_MIN: Final = 64 << 20
+"""What is derived is saved only until the file has so many times the base's size, plus this."""
 DERIVED_MAX: Final = 2_000
 """Statements choose the names of derived structures, and an empty one counts as no memory."""
 INDEX_MISSES: Final = 8
@@ -48,7 +67,14 @@ class Sized(Protocol):
     def size_bytes(self) -> int: ...
 
 
+_SIZE: Final[Callable[[Sized], int]] = attrgetter("size_bytes")
 S = TypeVar("S", bound=Sized)
+
+
+class Reader(Protocol):
+    @property
+    def held(self) -> set[Hashable]:
+        """The keys of the derived structures that it uses."""
 
 
 class Version(NamedTuple):
@@ -81,31 +107,40 @@ class WantedColumn(NamedTuple):
 class Generation:
     """The vertex and edge tables, the directory of ids, and what is derived from them."""
 
-    def __init__(self, floor: Timestamp, vertices: Table, edges: Table) -> None:
-        self.floor: Final = floor
-        self.watermark = floor
+    def __init__(
+        self, file: DataFile, saved: SavedGeneration, vertices: Table, edges: Table
+    ) -> None:
+        base = saved.base
+        file.end_max = _FILE_GROWTH * base.size_bytes + _FILE_BYTES_MIN
+        self.file: Final = file
+        self.saved: Final = saved
+        self.floor: Final = base.floor
+        self.watermark = base.floor
+        self.complete_ends = vertices.end, edges.end
+        """The ends of the tables at the watermark. A running advance appends beyond them."""
         self.vertices: Final = vertices
         self.edges: Final = edges
-        self.source: Final[Array] = np.zeros(edges.capacity, np.int32)
+        self.source: Final = Paged(edges.topology, 1)
         """By edge number. The base edges of a type are sorted by source and then by target."""
-        self.target: Final[Array] = np.zeros(edges.capacity, np.int32)
-        self.directory = Postings()
-        """The numbers of the base vertices, by id."""
-        self.ends: EdgeEnds | None = None
-        self.looped: set[int] = set()
+        self.target: Final = Paged(edges.topology, 2)
+        end = vertices.base_end
+        self.directory_pages: Final = Pages(file, DIRECTORY, end, end, base.directory)
+        self._directory = Postings(*(it[1:] for it in self.directory_pages.arrays))
+        self.ends: Final = EdgeEnds(vertices, edges, base.ends)
+        self.looped: Final = base.looped
         """The edge kinds that have a self-loop."""
-        self.omits_edges = False
-        """True if an edge was left out because one of its ends is missing."""
         self.has_new_edges: Final[Array] = np.zeros(vertices.capacity, np.bool_)
         """By vertex number: True if an edge in the tail starts or ends there."""
-        self.batch_rows = 0
+        self.batch_rows = base.batch_rows
         """The number of rows whose property values may be in memory at once."""
-        self.derived_bytes_max = 0
-        """The memory that the tables left for derived structures, at the last :meth:`shrink`."""
-        self.readers: Final[WeakSet[object]] = WeakSet()
+        self.readers: Final[WeakSet[Reader]] = WeakSet()
         """The views that are open on this generation."""
+        self.debts: Final[dict[Hashable, float]] = {}
+        """For each evicted structure, its bytes less those that statements offered to read."""
         self.wanted: Final[list[WantedIndex | WantedColumn]] = []
         """The structures to derive in the background, from the last. Indexes come first."""
+        self._bytes_max = 0
+        self._is_preloaded = False
         self._decoded_rows = Counter[Hashable]()
         self._index_misses = Counter[Hashable]()
         self._new_vertices: dict[int, int] = {}
@@ -115,6 +150,61 @@ class Generation:
         self._statistics: tuple[int, CacheStatistics] | None = None
         self._derived: OrderedDict[Hashable, Sized] = OrderedDict()
         self._deriving: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
+        self._pages = (
+            vertices.heads,
+            edges.heads,
+            edges.topology,
+            self.directory_pages,
+            vertices.topology,
+        )
+
+    @classmethod
+    async def open(cls, file: DataFile, saved: SavedGeneration) -> Generation:
+        """Return a generation with its saved tail. Raises CacheFailed."""
+        base, tables = saved.base, []
+        for table in (base.vertices, base.edges):
+            blocks, of_vertices = await file.load(table.blocks), table is base.vertices
+            tables.append(Table(file, table, blocks, base.tail_rows, of_vertices=of_vertices))
+        generation = cls(file, saved, *tables)
+        await generation._load_tail()
+        return generation
+
+    async def _load_tail(self) -> None:
+        vertices, edges = self.vertices, self.edges
+        async with aclosing(vertices.load_tail()) as runs:
+            async for rows in runs:
+                new = (vertices.previous[rows] == 0).nonzero()[0] + rows.start
+                self._new_vertices.update(
+                    zip(vertices.id.take(new).tolist(), new.tolist(), strict=True)
+                )
+                self.file.budget.make_room(self.fixed_bytes)
+        async with aclosing(edges.load_tail()) as runs:
+            async for rows in runs:
+                new = (edges.previous[rows] == 0).nonzero()[0] + rows.start
+                sources, targets = self.source.take(new), self.target.take(new)
+                keys = zip(edges.id.take(new).tolist(), sources.tolist(), strict=True)
+                self._new_edges.update(zip(keys, new.tolist(), strict=True))
+                self.has_new_edges[sources] = self.has_new_edges[targets] = True
+                self.file.budget.make_room(self.fixed_bytes)
+
+    async def save_tail(self, ends: tuple[int, int]) -> None:
+        """Write the tail up to some earlier :attr:`complete_ends`. Raises NoRoom."""
+        await self.vertices.save_tail(ends[0])
+        await self.edges.save_tail(ends[1])
+
+    def complete(self, timestamp: Timestamp) -> None:
+        """Move the watermark. The tables must have exactly the versions up to ``timestamp``."""
+        self.watermark, self.complete_ends = timestamp, (self.vertices.end, self.edges.end)
+
+    @property
+    def is_torn(self) -> bool:
+        """True if the tail has some of the versions above the watermark."""
+        return self.complete_ends != (self.vertices.end, self.edges.end)
+
+    @property
+    def omits_edges(self) -> bool:
+        """True if an edge was left out because one of its ends is missing."""
+        return self.saved.base.omits_edges
 
     # Size.
 
@@ -127,32 +217,90 @@ class Generation:
         return self.vertices.capacity - self.vertices.base_end
 
     @property
-    def table_bytes(self) -> int:
-        """The memory that cannot be evicted."""
-        own = _VERTEX_BYTES * self.vertices.base_end + _EDGE_BYTES * self.edges.base_end
-        return own + self.vertices.size_bytes + self.edges.size_bytes
+    def tail_bytes(self) -> int:
+        return self.vertices.tail_bytes + self.edges.tail_bytes
 
     @property
-    def derived_bytes(self) -> int:
-        return sum(map(attrgetter("size_bytes"), self._derived.values()))
+    def fixed_bytes(self) -> int:
+        """The memory that cannot be evicted."""
+        return self.vertices.fixed_bytes + self.edges.fixed_bytes
 
     @property
     def size_bytes(self) -> int:
-        return self.table_bytes + self.derived_bytes
+        parts = *self._pages, *self._derived.values()
+        return self.fixed_bytes + self.file.block_bytes + sum(map(_SIZE, parts))
+
+    @property
+    def derived_bytes_max(self) -> int:
+        """The memory that the tail and the resident rows leave, as of the last :meth:`shrink`."""
+        return self._bytes_max - self.fixed_bytes - sum(map(_SIZE, self._pages))
 
     def shrink(self, size_bytes: int) -> int:
-        """Evict derived structures until the generation fits ``size_bytes``. Return its size."""
-        self.derived_bytes_max = size_bytes - self.table_bytes
-        excess = self.derived_bytes - self.derived_bytes_max
-        while len(self._derived) > (0 if excess > 0 else DERIVED_MAX):
-            excess -= self._derived.popitem(last=False)[1].size_bytes
-        return size_bytes + excess
+        """Evict until the generation fits ``size_bytes``, as far as possible. Return its size."""
+        self._bytes_max = size_bytes
+        if (size := self.size_bytes) <= size_bytes and len(self._derived) <= DERIVED_MAX:
+            return size
+        self._evict(size - size_bytes, max(size_bytes - self.fixed_bytes, 0))
+        return self.size_bytes
+
+    def _evict(self, excess: int, budget: int) -> None:
+        """Free ``excess`` bytes. Within each step, the least recently used goes first."""
+        file, held = self.file, set[Hashable]().union(*(it.held for it in self.readers))
+        idle = [key for key in self._derived if key not in held]
+        for key in idle[: max(len(self._derived) - DERIVED_MAX, 0)]:
+            excess -= self._drop(key, excess=0)
+        excess -= file.evict(min(excess, file.block_bytes - budget // _STREAM_SHARE))
+        excess -= self._evict_pages(excess)
+        lists = (it for it in self._derived.values() if isinstance(it, _TOPOLOGY))
+        topology = sum(map(_SIZE, (*self._pages, *lists)))
+        for key in idle:
+            if excess > 0 and not isinstance(self._derived.get(key), _TOPOLOGY):
+                excess -= self._evict_derived(key, excess)
+            elif excess > 0 and topology > budget // _TOPOLOGY_SHARE:
+                freed = self._drop(key, excess)
+                excess, topology = excess - freed, topology - freed
+        columns = [it.pages for it in self._derived.values() if isinstance(it, PropertyColumn)]
+        spare = file.block_bytes + sum(map(_SIZE, columns))
+        spare -= budget // _STREAM_SHARE if self.readers else 0
+        for evict in (file.evict, *(it.evict for it in columns)):
+            freed = evict(min(excess, spare))
+            excess, spare = excess - freed, spare - freed
+        for key in idle:
+            if excess > 0:
+                excess -= self._drop(key, excess)
+
+    def _evict_pages(self, excess: int) -> int:
+        freed = 0
+        for pages in self._pages:
+            freed += pages.evict(excess - freed)
+        return freed
+
+    def _evict_derived(self, key: Hashable, excess: int) -> int:
+        """A column keeps its dictionary if evicting its chunks is enough."""
+        column = self._derived.get(key)
+        freed = column.pages.evict(excess) if isinstance(column, PropertyColumn) else 0
+        return freed + (self._drop(key, excess - freed) if freed < excess else 0)
+
+    def _drop(self, key: Hashable, excess: int) -> int:
+        """Remove a derived structure, if it is still there. Return the bytes freed."""
+        if (structure := self._derived.pop(key, None)) is None:
+            return 0
+        freed = structure.size_bytes
+        if isinstance(structure, Pin):
+            structure.close()
+            freed = self._evict_pages(excess)
+        if len(self.debts) < DERIVED_MAX:
+            self.debts[key] = freed
+        if isinstance(structure, PropertyColumn):  # its unsaved codes end with it
+            for other, index in list(self._derived.items()):
+                if isinstance(index, ValueIndex) and index.column is structure:
+                    freed += self._drop(other, 0)
+        return freed
 
     def statistics(self) -> CacheStatistics:
         """Return the same object until the tables have grown by a tenth, so plans stay cached."""
         rows = self.vertices.end + self.edges.end
         if self._statistics is None or rows > 1.1 * self._statistics[0]:
-            assert self.ends is not None
             self._statistics = rows, CacheStatistics(self.vertices, self.edges, self.ends)
         return self._statistics[1]
 
@@ -188,10 +336,25 @@ class Generation:
             if before < size // DECODED_SHARE <= self._decoded_rows[key]:
                 self.wanted.insert(0, column)
 
-    def may_grow(self, structures: Mapping[Any, Sized]) -> bool:
-        """Return True if none of ``structures`` is evicted, and half of the budget is free."""
-        are_kept = all(self._derived.get(key) is it for key, it in structures.items())
-        return are_kept and 2 * self.derived_bytes <= self.derived_bytes_max
+    def decoded_properties(self, *, of_vertices: bool) -> dict[int, tuple[str, ...]]:
+        """Return the properties that are saved for at least half of each kind's chunks."""
+        table, found = self.vertices if of_vertices else self.edges, dict[int, tuple[str, ...]]()
+        columns = self.saved.columns.items()
+        saved = {name: it.chunks for (side, name), it in columns if side == of_vertices}
+        for kind in (np.diff(table.bounds) >= DECODED_ROWS_MIN).nonzero()[0].tolist():
+            chunks = set(table.heads.chunks_between(*table.bounds[kind : kind + 2]).tolist())
+            found[kind] = tuple(
+                name for name, it in saved.items() if 2 * len(it.keys() & chunks) >= len(chunks)
+            )
+        return found
+
+    def derived_keys(self) -> list[Hashable]:
+        return list(self._derived)
+
+    def existing(self, key: Hashable) -> Sized | None:
+        if (structure := self._derived.get(key)) is not None:
+            self._derived.move_to_end(key)
+        return structure
 
     def derived_now(self, key: Hashable, make: Callable[[], S]) -> S:
         if key not in self._derived:
@@ -205,8 +368,67 @@ class Generation:
             async with self._deriving.setdefault(key, asyncio.Lock()):
                 if key not in self._derived:
                     self._derived[key] = await make()
+                    self.debts.pop(key, None)
         self._derived.move_to_end(key)
         return cast("S", self._derived[key])
+
+    async def arrays(
+        self,
+        name: str,
+        make: Callable[[], Awaitable[Sequence[Array]]],
+        save_codes: Callable[[], Awaitable[None]] | None = None,
+    ) -> list[Array]:
+        """Read the arrays of a structure from the file, or else make and save them.
+
+        ``save_codes`` saves the dictionary whose codes they have.
+        """
+        structures = self.saved.structures
+        if (saved := structures.get(name)) is not None:
+            return await self.file.load(saved)
+        arrays = list(await make())
+        if len(structures) < DERIVED_MAX:
+            with suppress(NoRoom):
+                if save_codes is not None:
+                    await save_codes()
+                structures[name] = await self.file.save(arrays)
+        return arrays
+
+    async def load_column(self, table: Table, name: str) -> PropertyColumn:
+        columns, key = self.saved.columns, (table is self.vertices, name)
+        if len(columns) >= 2 * DERIVED_MAX:  # forget the names that nothing was saved for
+            for side, other in [it for it, saved in columns.items() if saved == SavedColumn()]:
+                if (self.vertices if side else self.edges, other) not in self._derived:
+                    del columns[side, other]
+        saved = columns.setdefault(key, SavedColumn())
+        column = PropertyColumn(self.file, saved, table.base_end, table.capacity)
+        await column.load()
+        return column
+
+    def vector_column(
+        self, table: Table, name: str, similarity: Similarity, dimensions: int
+    ) -> VectorColumn:
+        key, vectors = (
+            (table is self.vertices, name, similarity.name, dimensions),
+            self.saved.vectors,
+        )
+
+        def make() -> VectorColumn:
+            saved = vectors.get(repr(key), {})
+            if len(vectors) < DERIVED_MAX:
+                vectors[repr(key)] = saved
+            return VectorColumn(self.file, saved, table.base_end, similarity, dimensions)
+
+        return self.derived_now(key, make)
+
+    async def preload(self) -> None:
+        """Read the whole base once, if it takes at most half of the memory. Raises CacheFailed."""
+        if not self._is_preloaded and 2 * self.saved.base.size_bytes <= self._bytes_max:
+            self._is_preloaded = True
+            for pages in reversed(self._pages):
+                (await pages.pin(np.array(list(pages.extents), np.int64))).close()
+            for table in (self.vertices, self.edges):
+                for some in in_chunks(table.extents(slice(None)), _PRELOADED_BLOCKS):
+                    await self.file.blocks(some)
 
     def new_edges(self, kind: int | None, outward: bool) -> Postings:
         """Return the tail's edges of a kind, or of all kinds, by their near end."""
@@ -222,6 +444,13 @@ class Generation:
 
     # The directory.
 
+    @property
+    def directory(self) -> Postings:
+        """The numbers of the base vertices, by id."""
+        if (pages := self.directory_pages).absent:
+            pages.require(pages.chunks_between(1, self.vertices.base_end))
+        return self._directory
+
     def numbers_of(self, ids: Iterable[EntityId]) -> Array:
         """Return the numbers of vertices, whether or not they still exist; 0 for unknown ids."""
         keys = np.frombuffer(b"".join(ids), ">u8").astype(np.uint64)
@@ -231,10 +460,10 @@ class Generation:
         return numbers
 
     def _vertex(self, id: int) -> int:
-        known = self.directory.keys.data
-        place = bisect_left(known, id)
+        keys, numbers = self.directory
+        place = bisect_left(known := keys.data, id)
         if place < len(known) and known[place] == id:
-            return int(self.directory.items[place])
+            return int(numbers[place])
         return self._new_vertices.get(id, 0)
 
     def _edge(self, id: int, kind: int, source: int, target: int) -> int:
@@ -242,9 +471,10 @@ class Generation:
         number = self._new_edges.get((id, source), 0)
         if not number and kind + 1 < len(self.edges.bounds):
             low, high = self.edges.bounds[kind : kind + 2]
-            for ends, end in ((self.source.data, source), (self.target.data, target)):
-                low, high = bisect_left(ends, end, low, high), bisect_right(ends, end, low, high)
-            if len(found := (self.edges.id[low:high] == id).nonzero()[0]):
+            for paged, end in ((self.source, source), (self.target, target)):
+                ends = paged.between(low, high).data
+                low, high = low + bisect_left(ends, end), low + bisect_right(ends, end)
+            if len(found := (self.edges.id.between(low, high) == id).nonzero()[0]):
                 number = low + int(found[0])
         return 0 if self.edges.is_deleted(number) else number
 
@@ -277,9 +507,10 @@ class Generation:
         elif source and target:
             number = self.edges.append(0, entity, timestamp, kind, properties)
             self._new_edges[entity, source] = number
-            self.source[number], self.target[number] = source, target
+            _, sources, targets = self.edges.topology.arrays
+            sources[number], targets[number] = source, target
             self.has_new_edges[source] = self.has_new_edges[target] = True
             if source == target:
                 self.looped.add(kind)
         else:
-            self.omits_edges = True
+            self.saved.base.omits_edges = True

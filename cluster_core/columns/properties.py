@@ -2,20 +2,36 @@
 
 A column is a tagged union, with a type tag and 64 bits for each row. A row is decoded when it is
 first read, so a short statement never pays for a whole column, and one value of another type slows
-down only the batch that it is in. Strings are dictionary-encoded. Lists, bytes and long strings are
-decoded on every read instead, because as Python objects they take several times their stored size.
+down only the batch that it is in. Lists, bytes and long strings are decoded on every read instead,
+because as Python objects they take several times their stored size.
+
+Strings are dictionary-encoded until the dictionary has taken its share of the budget. It is then
+*closed*: other strings are ``TEXT``, which is UTF-8 in one block for each chunk of rows, and other
+objects are ``UNCACHED``. A string is thus either always a code or never.
+
+A chunk whose rows are all decoded is *saved* in the data file, after the dictionary entries that it
+uses. From then on it can be evicted and read back, also after a restart, without decoding.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from contextlib import suppress
+from hashlib import blake2b
 from itertools import repeat
 from types import NoneType
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns import pages
+from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.data_file import DataFile, Extent, NoRoom
+from cluster_core.columns.manifest import SavedColumn
+from cluster_core.columns.pages import Paged, Pages
+from cluster_core.graph.model.blocks import decode_properties, encode_properties
 from cluster_core.graph.model.values import Value
 
 __all__ = [
@@ -26,12 +42,14 @@ __all__ = [
     "OBJECT",
     "STRING",
     "STRING_CHARACTERS_MAX",
+    "TEXT",
     "UNCACHED",
     "UNDECODED",
     "PropertyColumn",
+    "text_lengths",
 ]
 
-UNDECODED, NULL, INTEGER, FLOAT, BOOLEAN, STRING, OBJECT, UNCACHED = range(8)
+UNDECODED, NULL, INTEGER, FLOAT, BOOLEAN, STRING, OBJECT, UNCACHED, TEXT = range(9)
 
 STRING_CHARACTERS_MAX: Final = 1_000
 """Longer strings are ``UNCACHED``."""
@@ -49,20 +67,67 @@ _VALUE_BYTES: Final = 9
 _STRING_BYTES: Final = 100
 """The dictionary's overhead for a string."""
 _OBJECT_BYTES: Final = 200
+DICTIONARY_SHARE: Final = 4
+"""The strings and objects of a column may take the budget divided by this."""
+_LENGTH_BITS: Final = 12
+"""Enough for the UTF-8 of ``STRING_CHARACTERS_MAX`` characters."""
+_SAVED_VALUES: Final = 2_000
+_TAIL: Final = -1
+"""Stands for a chunk in :attr:`PropertyColumn._texts`."""
+
+
+def text_lengths(data: Array) -> Array:
+    """Return the bytes of each text, given the data of ``TEXT`` rows."""
+    return data & (1 << _LENGTH_BITS) - 1
 
 
 class PropertyColumn:
-    """The decoded values of one property. A decoded row never changes."""
+    """The decoded values of one property. A decoded row never changes.
 
-    def __init__(self, capacity: int) -> None:
-        self.tags: Final[Array] = np.zeros(capacity, np.uint8)
-        self.data: Final[Array] = np.zeros(capacity, np.int64)
-        """An integer, the bits of a float, 0 or 1, or an index into the strings or the objects."""
+    Call :meth:`load` first. Only one column at a time may use ``saved``, which it extends.
+    """
+
+    def __init__(self, file: DataFile, saved: SavedColumn, base_end: int, capacity: int) -> None:
+        self.pages: Final = Pages(file, (np.uint8, np.int64), base_end, capacity, saved.chunks)
+        self.tags: Final = Paged(self.pages, 0)
+        self.data: Final = Paged(self.pages, 1)
+        """An integer, the bits of a float, 0 or 1, an index into the strings or the objects, or the
+        start and the length of a text in its block."""
         self.strings: Final[list[str | None]] = [None]
         self.codes: Final[dict[str, int]] = {}
+        self.is_closed = saved.is_closed
         self._objects: list[Value] = []
-        self.size_bytes = 0
-        self.tags[0] = NULL
+        self._texts: dict[int, bytearray] = defaultdict(bytearray)
+        """The blocks of unsaved chunks, and that of the tail."""
+        self._dictionary_bytes = 0
+        self._unsaved_bytes = 0
+        self._file = file
+        self._saved = saved
+        self._saved_counts = [1, 0]
+        """The saved lengths of the strings and of the objects."""
+        self._saving = asyncio.Lock()
+        self._base_end = base_end
+        self.pages.arrays[0][0] = NULL
+
+    @property
+    def size_bytes(self) -> int:
+        return self._dictionary_bytes + self._unsaved_bytes + self.pages.size_bytes
+
+    # Decoding.
+
+    def undecoded(self, rows: Array) -> Array:
+        """Return a mask of the rows that are not decoded, without reading the file."""
+        mask: Array = self.pages.arrays[0].take(rows) == UNDECODED
+        return mask & ~self.pages.are_saved(rows) if self.pages.absent else mask
+
+    def rest_of(self, chunk: int) -> Array:
+        """Return the undecoded rows of a chunk, if they are at most half of it."""
+        rows = self.pages.rows_of(chunk)
+        tags = self.pages.arrays[0][rows]
+        if chunk in self.pages.extents or 2 * np.count_nonzero(tags) < len(tags):
+            return EMPTY
+        rest: Array = (tags == UNDECODED).nonzero()[0] + rows.start
+        return rest
 
     def fill(self, rows: Array, values: Sequence[Value]) -> None:
         """Store the ``values`` of ``rows``. Rows that are decoded already stay as they are."""
@@ -70,25 +135,33 @@ class PropertyColumn:
         texts = (tags == STRING).nonzero()[0]
         lengths = np.fromiter(map(len, filter(str.__instancecheck__, values)), np.int64)  # type: ignore[arg-type]
         tags[texts[lengths > STRING_CHARACTERS_MAX]] = UNCACHED
-        tags[self.tags.take(rows) != UNDECODED] = UNDECODED
+        if self._dictionary_bytes * DICTIONARY_SHARE > self._file.budget.bytes_max:
+            self.is_closed = True
+        if self.is_closed:
+            tags[tags == OBJECT] = UNCACHED
+            texts = (tags == STRING).nonzero()[0]
+            tags[[at for at in texts.tolist() if values[at] not in self.codes]] = TEXT
+        tags[~self.undecoded(rows)] = UNDECODED
+        all_tags, all_data = self.pages.arrays
         for tag in set(tags.tolist()) - {UNDECODED}:
             chosen = (tags == tag).nonzero()[0]
-            self.tags[rows.take(chosen)] = tag
-            self.size_bytes += len(chosen)
+            all_tags[filled := rows.take(chosen)] = tag
+            self._unsaved_bytes += _VALUE_BYTES * len(chosen)
             if tag not in (NULL, UNCACHED):
                 some = map(values.__getitem__, chosen.tolist())
-                self.data[rows.take(chosen)] = self._encoded(tag, some)
-                self.size_bytes += (_VALUE_BYTES - 1) * len(chosen)
+                all_data[filled] = self._encoded(tag, filled, some)
 
-    def _encoded(self, tag: int, values: Iterable[Value]) -> Array:
+    def _encoded(self, tag: int, rows: Array, values: Iterable[Any]) -> Array:
         if tag == FLOAT:
             return np.fromiter(values, np.float64).view(np.int64)
         if tag == STRING:
-            values = map(self._code_of, values)  # type: ignore[arg-type]
+            values = map(self._code_of, values)
+        elif tag == TEXT:
+            values = map(self._place_of, self._chunks_of(rows).tolist(), map(str.encode, values))
         elif tag == OBJECT:
             first = len(self._objects)
             self._objects += values
-            self.size_bytes += _OBJECT_BYTES * (len(self._objects) - first)
+            self._dictionary_bytes += _OBJECT_BYTES * (len(self._objects) - first)
             values = range(first, len(self._objects))
         return np.fromiter(values, np.int64)
 
@@ -96,8 +169,103 @@ class PropertyColumn:
         code = self.codes.setdefault(text, len(self.strings))
         if code == len(self.strings):
             self.strings.append(text)
-            self.size_bytes += _STRING_BYTES + text.__sizeof__()
+            self._dictionary_bytes += _STRING_BYTES + text.__sizeof__()
         return code
+
+    def _chunks_of(self, rows: Array) -> Array:
+        return np.where(rows < self._base_end, rows >> pages.CHUNK_BITS, _TAIL)
+
+    def _place_of(self, chunk: int, text: bytes) -> int:
+        block = self._texts[chunk]
+        block += text
+        self._unsaved_bytes += len(text)
+        return len(block) - len(text) << _LENGTH_BITS | len(text)
+
+    # Saving and loading.
+
+    async def save(self, chunk: int) -> None:
+        """Save a chunk if it is complete, and the disk has room."""
+        if chunk in self.pages.extents or not self.pages.arrays[0][self.pages.rows_of(chunk)].all():
+            return
+        with suppress(NoRoom):
+            await self.save_dictionary()
+            async with self._saving:
+                if chunk not in self.pages.extents:
+                    await self._save(chunk)
+
+    async def _save(self, chunk: int) -> None:
+        texts = bytes(self._texts.get(chunk, b""))
+        extent, block = await self._file.append([self.pages.content(chunk), texts])
+        self.pages.save(chunk, extent)
+        self._unsaved_bytes -= extent.size + block.size
+        self._texts.pop(chunk, None)
+        if texts:
+            self._saved.texts[chunk] = block
+            self._file.keep(block, texts)
+
+    async def save_dictionary(self) -> None:
+        """Make the present codes last as long as the generation. Raises NoRoom."""
+        lists: list[tuple[list[Any], list[Extent]]] = [
+            (self.strings, self._saved.strings),
+            (self._objects, self._saved.objects),
+        ]
+        async with self._saving:
+            is_closed, counts = self.is_closed, self._saved_counts
+            for at, (values, extents) in enumerate(lists):
+                end = len(values)
+                while counts[at] < end:
+                    some = values[counts[at] : counts[at] + _SAVED_VALUES]
+                    extents.extend(await self._file.append([encode_properties({"": some})]))
+                    counts[at] += len(some)
+            self._saved.is_closed = is_closed
+
+    async def load(self) -> None:
+        """Read the saved dictionary. Raises CacheFailed."""
+        for extent in self._saved.strings:
+            first, strings = len(self.strings), await self._values_in(extent)
+            self.strings.extend(strings)
+            self.codes.update(zip(strings, range(first, len(self.strings)), strict=True))
+            self._dictionary_bytes += _STRING_BYTES * len(strings)
+            self._dictionary_bytes += sum(map(str.__sizeof__, strings))
+        for extent in self._saved.objects:
+            self._objects += (objects := await self._values_in(extent))
+            self._dictionary_bytes += _OBJECT_BYTES * len(objects)
+        self._saved_counts = [len(self.strings), len(self._objects)]
+
+    async def _values_in(self, extent: Extent) -> Any:
+        self._file.budget.make_room(self._dictionary_bytes + extent.size)
+        (content,) = [content async for content in self._file.read([extent])]
+        return decode_properties(content)[""]
+
+    # Reading.
+
+    def key_of(self, text: str) -> int:
+        """Return a string's key in a value index: its code, a negative hash, or -1 for no row."""
+        code = self.codes.get(text, -1)
+        if code < 0 and self.is_closed:
+            digest = blake2b(text.encode(errors="surrogatepass"), digest_size=8).digest()
+            return -2 - (int.from_bytes(digest) >> 2)
+        return code
+
+    async def text_blocks(
+        self, rows: Array, data: Array
+    ) -> AsyncGenerator[tuple[Array, bytes, Array, Array], None]:
+        """Locate ``TEXT`` rows, given their data. They come in ascending order.
+
+        Yields indexes into ``rows``, their block, and their starts and lengths in it.
+        """
+        chunks = self._chunks_of(rows)
+        order = rows.argsort(kind="stable")
+        for places in np.split(order, np.diff(chunks.take(order)).nonzero()[0] + 1):
+            if not len(places):
+                return
+            found, chunk = data.take(places), int(chunks[places[0]])
+            starts, lengths = found >> _LENGTH_BITS, text_lengths(found)
+            if (extent := self._saved.texts.get(chunk)) is not None:
+                (block,) = await self._file.blocks([extent])
+            else:
+                block = self._texts.get(chunk, b"")  # type: ignore[assignment]
+            yield places, block, starts, lengths
 
     def values(self, tag: int, data: Array) -> list[Value]:
         """Return the Python values for entries of :attr:`data` that all have ``tag``."""

@@ -10,8 +10,6 @@ from collections.abc import Iterable
 
 import numpy as np
 
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import Array
 from cluster_core.columns.table import Kind, Table
 
 __all__ = ["CacheStatistics", "EdgeEnds"]
@@ -20,16 +18,15 @@ __all__ = ["CacheStatistics", "EdgeEnds"]
 class EdgeEnds:
     """The number of edges in a base, by type, end and kind of vertex."""
 
-    def __init__(self, vertices: Table, edges: Table, source: Array, target: Array) -> None:
+    def __init__(
+        self, vertices: Table, edges: Table, ends: Iterable[tuple[bool, int, int, int]]
+    ) -> None:
         self._counts: dict[tuple[str, bool], list[tuple[Kind, int, int]]] = {}
-        base, sizes = slice(1, edges.base_end), np.diff(vertices.bounds).tolist()
-        for is_source, ends in ((True, source), (False, target)):
-            pairs = pair_keys(edges.kind[base], vertices.kind.take(ends[base]))
-            distinct, counts = np.unique(pairs, return_counts=True)
-            for pair, count in zip(distinct.tolist(), counts.tolist(), strict=True):
-                (label,), kind = edges.kinds.names[pair >> 32], pair & 0xFFFFFFFF
-                entry = vertices.kinds.names[kind], count, sizes[kind]
-                self._counts.setdefault((label, is_source), []).append(entry)
+        sizes = np.diff(vertices.bounds).tolist()
+        for is_source, edge_kind, kind, count in ends:
+            (label,) = edges.kinds.names[edge_kind]
+            entry = vertices.kinds.names[kind], count, sizes[kind]
+            self._counts.setdefault((label, is_source), []).append(entry)
 
     def share(
         self, types: Iterable[str] | None, sources: Iterable[bool], labels: Iterable[str]

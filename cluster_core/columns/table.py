@@ -7,26 +7,55 @@ The base rows come first, clustered by *kind*: a vertex's set of labels, or an e
 version is appended to the tail and linked to its predecessor; a deletion is a version of kind 0.
 Nothing that a reader at an earlier timestamp sees is ever overwritten.
 
+The base is in the generation's data file. Its *topology* (ids, and kinds or ends) and the *heads*
+that locate its payloads are paged arrays, and the payloads are blocks. The tail is in memory.
+
 Arrays are allocated zeroed at their final capacity, and 0 means "none" in all of them. The
 operating system therefore provides memory only for the parts that are written.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import mmap
+from bisect import bisect_right
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+from itertools import starmap
 from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, gather
+from cluster_core.columns.arrays import Array, cuts, gather
+from cluster_core.columns.data_file import TRANSFER_BYTES, DataFile, Extent
+from cluster_core.columns.manifest import SavedTable
+from cluster_core.columns.pages import Paged, Pages
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 
-__all__ = ["TAIL_ROW_BYTES", "Kind", "Kinds", "Table", "as_ids"]
+__all__ = [
+    "EDGE_TOPOLOGY",
+    "HEADS",
+    "TAIL_ROW_BYTES",
+    "VERTEX_TOPOLOGY",
+    "Kind",
+    "Kinds",
+    "Table",
+    "as_ids",
+]
 
 Kind = tuple[str, ...]
 """The labels of a vertex, or the type of an edge."""
 
-_BASE_ROW_BYTES: Final = 24
+VERTEX_TOPOLOGY: Final = (np.uint64, np.int32)
+"""The id and the kind."""
+EDGE_TOPOLOGY: Final = (np.uint64, np.int32, np.int32)
+"""The id, and the numbers of the source and the target."""
+HEADS: Final = (np.int32, np.int32, np.int64)
+"""The payload's start in its block and its length, and the timestamp of a vertex's version."""
+
+_RUN_ROWS: Final = 500
+_RUN_BYTES: Final = 256 << 10
+_RUN_BLOCKS: Final = 64
+"""The bounds of one run of payloads, and of the blocks that it is cut from."""
+_SAVED_ROWS: Final = 20_000
 TAIL_ROW_BYTES: Final = 200
 """A tail row has all its fields, a dictionary entry, and entries in the indexes of the tail."""
 
@@ -39,9 +68,9 @@ def as_ids(words: Array) -> list[EntityId]:
 class Kinds:
     """Assigns consecutive codes to kinds. Code 0 is that of a deletion."""
 
-    def __init__(self) -> None:
-        self.names: list[Kind] = [()]
-        self.codes: dict[Kind, int] = {}
+    def __init__(self, names: Sequence[Kind] = ((),)) -> None:
+        self.names = list(names)
+        self.codes = {kind: code for code, kind in enumerate(names) if code}
         self._types: list[str | None] = [None]
         self._type_codes: dict[str, int] = {}
 
@@ -51,6 +80,12 @@ class Kinds:
             self.names.append(kind)
         return code
 
+    def of_types(self, types: Iterable[str] | None) -> list[int | None]:
+        """For the kinds of edges: return the codes of known types. None stands for all."""
+        if types is None:
+            return [None]
+        return [code for it in dict.fromkeys(types) if (code := self.codes.get((it,)))]
+
     def dictionary(self) -> tuple[list[str | None], dict[str, int]]:
         """For the kinds of edges: return the type of each code, and the code of each type."""
         for (name,) in self.names[len(self._types) :]:
@@ -59,38 +94,88 @@ class Kinds:
         return self._types, self._type_codes
 
 
-class Table:
-    """The versions of all vertices, or of all edges."""
+class _EdgeKinds:
+    """The kind of each edge row. It follows from the bounds in the base, so it takes no memory."""
 
-    def __init__(self, kinds: Kinds, base_end: int, tail_rows: int, payloads: bytearray) -> None:
-        self.kinds: Final = kinds
-        self.base_end: Final = base_end
-        self.end = base_end
-        self.capacity: Final = base_end + tail_rows
-        self.bounds: list[int] = [0, 1]
+    def __init__(self, bounds: list[int], tail: Array) -> None:
+        self._bounds = bounds
+        self._ends = np.array(bounds[1:])
+        self._tail = tail
+
+    def take(self, rows: Array) -> Array:
+        if not rows.size:
+            return np.zeros(rows.shape, np.int32)
+        low, high = int(rows.min()), int(rows.max())
+        if high >= self._bounds[-1]:
+            kinds = np.where(
+                rows < self._bounds[-1], self._ends.searchsorted(rows, "right"), self._tail[rows]
+            )
+            return kinds.astype(np.int32)
+        if (kind := self.item(low)) == self.item(high):
+            return np.full(rows.shape, kind, np.int32)
+        return self._ends.searchsorted(rows, "right").astype(np.int32)
+
+    def item(self, row: int) -> int:
+        is_base = row < self._bounds[-1]
+        return bisect_right(self._bounds, row) - 1 if is_base else int(self._tail[row])
+
+
+class Table:
+    """The versions of all vertices, or of all edges. ``blocks`` is ``saved.blocks``, loaded."""
+
+    def __init__(
+        self,
+        file: DataFile,
+        saved: SavedTable,
+        blocks: list[Array],
+        tail_rows: int,
+        *,
+        of_vertices: bool,
+    ) -> None:
+        self.kinds: Final = Kinds(saved.kinds)
+        saved.kinds = self.kinds.names
+        self.bounds: Final = saved.bounds
         """The base rows of kind ``k`` are ``bounds[k]`` up to ``bounds[k + 1]``."""
-        self.id: Final[Array] = np.zeros(self.capacity, np.uint64)
-        self.kind: Final[Array] = np.zeros(self.capacity, np.int32)
+        self.base_end: Final = saved.bounds[-1]
+        self.end = self.base_end
+        self.capacity: Final = self.base_end + tail_rows
+        dtypes = VERTEX_TOPOLOGY if of_vertices else EDGE_TOPOLOGY
+        self.topology: Final = Pages(file, dtypes, self.base_end, self.capacity, saved.topology)
+        self.heads: Final = Pages(file, HEADS, self.base_end, self.capacity, saved.heads)
+        self._kind = self.topology.arrays[1] if of_vertices else np.zeros(self.capacity, np.int32)
+        self.id: Final = Paged(self.topology, 0)
+        self.kind: Final = (
+            Paged(self.topology, 1) if of_vertices else _EdgeKinds(self.bounds, self._kind)
+        )
+        self._start, self.length, self.written = (Paged(self.heads, it) for it in range(len(HEADS)))
         self.begin: Final[Array] = np.zeros(self.capacity, np.int64)
+        """For a tail row, its timestamp."""
         self.previous: Final[Array] = np.zeros(self.capacity, np.int32)
         self.first: Final[Array] = np.zeros(self.capacity, np.int32)
         """For a tail row, its entity's number."""
         self.newest: Final[Array] = np.zeros(self.capacity, np.int32)
         """For a number, its newest row if it has several."""
-        self.start: Final[Array] = np.zeros(self.capacity, np.int64)
-        self.length: Final[Array] = np.zeros(self.capacity, np.int32)
-        self._payloads = payloads
+        self._is_deletion: Final[Array] = np.zeros(self.capacity, np.bool_)
+        self._is_deletion[0] = True
+        self._tail_payloads: list[bytes] = []
+        self.tail_bytes = 0
         self.has_updates = False
         """True if some entity has more than one row."""
         self.left: set[int] = set()
         """The kinds that a base entity has left, by deletion or a change of labels."""
         self.relabelled: dict[int, None] = {}
         """The base entities that have had another kind than in the base, other than 0."""
+        self._file = file
+        self._saved = saved
+        self._saved_end = self.base_end
+        self._block_rows = blocks[0]
+        self._block_extents = np.stack(blocks[1:], axis=1)
 
     @property
-    def size_bytes(self) -> int:
-        tail = TAIL_ROW_BYTES * (self.end - self.base_end)
-        return _BASE_ROW_BYTES * self.base_end + tail + len(self._payloads)
+    def fixed_bytes(self) -> int:
+        """The memory that cannot be evicted. An update may touch a new page of :attr:`newest`."""
+        updated = mmap.PAGESIZE * (self.end - self.base_end) if self.has_updates else 0
+        return self.tail_bytes + min(updated, self.newest.itemsize * self.base_end)
 
     def append(self, number: int, id: int, begin: Timestamp, kind: int, payload: bytes) -> int:
         """Add a version of the entity ``number``, or of a new one if that is 0. Return its number.
@@ -98,23 +183,26 @@ class Table:
         ``begin`` must be above the entity's other versions, and above every reader's timestamp.
         """
         row, self.end = self.end, self.end + 1
-        self.id[row], self.kind[row], self.begin[row] = id, kind, begin
-        self.start[row], self.length[row] = len(self._payloads), len(payload)
-        self._payloads += payload
+        _, lengths, written = self.heads.arrays
+        self.topology.arrays[0][row], self._kind[row], lengths[row] = id, kind, len(payload)
+        self.begin[row] = written[row] = begin
+        self._tail_payloads.append(payload)
+        self.tail_bytes += TAIL_ROW_BYTES + len(payload)
         self.first[row] = number or row
         if not number:
             return row
+        self._is_deletion[row] = not kind
         self.previous[row] = self.newest[number] or number
         self.newest[number], self.has_updates = row, True
-        if number < self.base_end and kind != self.kind[number]:
-            self.left.add(int(self.kind[number]))
+        if number < self.base_end and kind != (before := bisect_right(self.bounds, number) - 1):
+            self.left.add(before)
             if kind:
                 self.relabelled[number] = None
         return number
 
     def is_deleted(self, number: int) -> bool:
         """True if the newest version is a deletion."""
-        return not self.kind[self.newest[number] or number]
+        return bool(self._is_deletion[self.newest[number] or number])
 
     def rows_at(self, numbers: Array, timestamp: Timestamp) -> Array:
         """Return the rows that are visible at ``timestamp``, of entities that exist by then."""
@@ -138,6 +226,13 @@ class Table:
             kinds[self.begin.take(rows) > timestamp] = 0
         return kinds
 
+    def exist_at(self, numbers: Array, timestamp: Timestamp) -> Array:
+        rows = self.rows_at(numbers, timestamp)
+        exist: Array = ~self._is_deletion.take(rows)
+        if self.end > self.base_end and len(rows) and rows.max() >= self.base_end:
+            exist &= self.begin.take(rows) <= timestamp
+        return exist
+
     def numbers_of(self, rows: Array) -> Array:
         return np.where(rows < self.base_end, rows, gather(self.first, rows))
 
@@ -145,6 +240,12 @@ class Table:
         """Return the entities whose first row is at ``since`` or later in the tail."""
         found: Array = (self.previous[since : self.end] == 0).nonzero()[0] + since
         return found
+
+    def base_range(self, kind: int | None) -> tuple[int, int]:
+        """Return the base rows of a kind, or of all kinds."""
+        if kind is None:
+            return 1, self.base_end
+        return (self.bounds[kind], self.bounds[kind + 1]) if kind + 1 < len(self.bounds) else (1, 1)
 
     def base_ranges(self, wanted: Array) -> Iterator[tuple[int, int]]:
         """Yield the maximal ranges of base rows whose kinds the mask ``wanted`` selects."""
@@ -161,9 +262,83 @@ class Table:
     def ids(self, numbers: Array) -> list[EntityId]:
         return as_ids(self.id.take(numbers))
 
-    def payloads(self, rows: Array) -> list[bytes]:
-        """Return the records of vertices, or the encoded properties of edges."""
-        starts = self.start.take(rows)
-        spans = zip(starts.tolist(), (starts + self.length.take(rows)).tolist(), strict=True)
-        with memoryview(self._payloads) as payloads:
-            return [payloads[begin:end].tobytes() for begin, end in spans]
+    # Payloads: the records of vertices, or the encoded properties of edges.
+
+    async def payloads(self, rows: Array) -> AsyncGenerator[tuple[Array, list[bytes]], None]:
+        """Yield ``rows`` in short runs, with their payloads. Ascending rows are read fastest."""
+        await self.heads.fetch(rows)
+        starts, lengths = self._start.take(rows), self.length.take(rows)
+        blocks = self._blocks_of(rows)
+        weights = np.maximum(lengths, -(-_RUN_BYTES // _RUN_ROWS))
+        weights[1:] += (blocks[1:] != blocks[:-1]) * (_RUN_BYTES // _RUN_BLOCKS)
+        for cut in cuts(weights, iter(lambda: _RUN_BYTES, 0)):
+            wanted = sorted(set(blocks[cut].tolist()) - {-1})
+            found = dict(zip(wanted, await self._file.blocks(self.extents(wanted)), strict=True))
+            yield rows[cut], self._cut(found, rows[cut], blocks[cut], starts[cut], lengths[cut])
+
+    def resident_payload(self, row: int) -> bytes | None:
+        """Return the payload of a row, unless it would have to be read from the file."""
+        if row >= self.base_end:
+            return self._tail_payloads[row - self.base_end]
+        rows = np.array([row])
+        block = self._file.cached(*self.extents(self._blocks_of(rows).tolist()))
+        if block is None or not self.heads.has(rows):
+            return None
+        return block[(start := self._start.item(row)) : start + self.length.item(row)]
+
+    def extents(self, blocks: list[int] | slice) -> list[Extent]:
+        return list(starmap(Extent, self._block_extents[blocks].tolist()))
+
+    def _blocks_of(self, rows: Array) -> Array:
+        """Return the block of each row, or -1 for row 0 and for the tail."""
+        return np.where(rows < self.base_end, self._block_rows.searchsorted(rows, "right") - 1, -1)
+
+    def _cut(
+        self, found: dict[int, bytes], rows: Array, blocks: Array, starts: Array, lengths: Array
+    ) -> list[bytes]:
+        found[-1] = b""
+        spans = zip(blocks.tolist(), starts.tolist(), (starts + lengths).tolist(), strict=True)
+        payloads = [found[block][begin:end] for block, begin, end in spans]
+        for at in (rows >= self.base_end).nonzero()[0].tolist():
+            payloads[at] = self._tail_payloads[rows[at] - self.base_end]
+        return payloads
+
+    # The saved tail.
+
+    def _tail_arrays(self) -> list[Array]:
+        lengths = self.heads.arrays[1]
+        return [lengths, self._kind, self.begin, self.first, self.previous, *self.topology.arrays]
+
+    async def save_tail(self, end: int) -> None:
+        """Write the unsaved rows below ``end``. Raises NoRoom."""
+        first = self._saved_end
+        weights = np.maximum(self.heads.arrays[1][first:end], TRANSFER_BYTES // _SAVED_ROWS)
+        for cut in cuts(weights, iter(lambda: TRANSFER_BYTES, 0)):
+            begin, stop = first + cut.start, first + cut.stop
+            payloads = b"".join(self._tail_payloads[begin - self.base_end : stop - self.base_end])
+            arrays = [it[begin:stop] for it in self._tail_arrays()]
+            run = await self._file.save([np.frombuffer(payloads, np.uint8), *arrays])
+            self._saved.tail.append(run)
+            self._saved_end = stop
+
+    async def load_tail(self) -> AsyncGenerator[slice, None]:
+        """Restore the saved rows, as :meth:`append` made them. Yield each run of them."""
+        for saved in self._saved.tail:
+            payloads, *arrays = await self._file.load(saved)
+            rows = slice(self.end, self.end + len(arrays[0]))
+            for array, part in zip(self._tail_arrays(), arrays, strict=True):
+                array[rows] = part
+            lengths, kinds, begin, numbers, previous, *_ = arrays
+            self.heads.arrays[2][rows], self._is_deletion[rows] = begin, kinds == 0
+            ends, joined = lengths.cumsum().tolist(), payloads.tobytes()
+            self._tail_payloads += map(joined.__getitem__, map(slice, [0, *ends], ends))
+            self.tail_bytes += TAIL_ROW_BYTES * len(kinds) + len(joined)
+            updates = previous.nonzero()[0]
+            np.maximum.at(self.newest, numbers.take(updates), updates + rows.start)
+            self.has_updates |= bool(len(updates))
+            before = np.searchsorted(self.bounds, numbers, "right") - 1
+            has_left = (numbers < self.base_end) & (kinds != before)
+            self.left.update(before[has_left].tolist())
+            self.relabelled |= dict.fromkeys(numbers[has_left & (kinds != 0)].tolist())
+            self.end = self._saved_end = rows.stop
+            yield rows

@@ -6,13 +6,14 @@ adjacency entries, because a transaction writes both halves of an edge at one ti
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from cluster_core.columns.adjacency import Adjacency, PairIndex, pair_keys
+from cluster_core.columns.adjacency import Adjacency, PairIndex
 from cluster_core.columns.arrays import EMPTY, Array, Postings, compute, cuts, gather, spread
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.read_log import Lists
@@ -21,6 +22,10 @@ from cluster_core.scan.plan import Direction
 
 __all__ = ["SIDES", "Hops", "Traversal"]
 
+S = TypeVar("S")
+
+_DERIVING_BYTES: Final = 32
+"""The memory for an edge while its adjacency is sorted."""
 SIDES: Final = {"out": (True,), "in": (False,), "both": (False, True)}
 """For each direction, the lists that it reads: True for the outgoing ones."""
 
@@ -82,18 +87,23 @@ class Traversal:
 
     @classmethod
     async def of(
-        cls, view: GraphView, direction: Direction, types: tuple[str, ...] | None
+        cls,
+        view: GraphView,
+        direction: Direction,
+        types: tuple[str, ...] | None,
+        *,
+        with_edges: bool = True,
     ) -> Traversal:
+        """``with_edges`` keeps the ids and the ends of the edges resident too."""
         generation, edges, lists = view.generation, view.edges, []
-        kinds: list[int | None] = [None]
-        if types is not None:
-            kinds = [code for it in dict.fromkeys(types) if (code := edges.kinds.codes.get((it,)))]
+        if with_edges:
+            await view.hold_edges(types)
+        kinds = edges.kinds.of_types(types)
         for outward in SIDES[direction]:
             for kind in kinds:
                 has_loops = bool(generation.looped) if kind is None else kind in generation.looped
                 skips_loops = has_loops and direction == "both" and not outward
-                make = partial(_adjacency, generation, kind, outward)
-                if (base := await generation.derived(("lists", kind, outward), make)).count:
+                if (base := await _adjacency(view, kind, outward)).count:
                     has_deleted = bool(edges.left) if kind is None else kind in edges.left
                     lists.append(_Lists(base, kind, outward, has_deleted, skips_loops))
                 if len((postings := generation.new_edges(kind, outward)).keys):
@@ -200,10 +210,8 @@ class Traversal:
                 chosen = pairs.nonzero()[0]
                 ranges.append((lists, chosen, *lists.adjacency.ranges(nears.take(chosen))))
                 continue
-            make = partial(_pair_index, generation, lists.kind)
-            index = await generation.derived(("pairs", lists.kind), make)
-            make_lists = partial(_adjacency, generation, lists.kind, True)
-            outgoing = await generation.derived(("lists", lists.kind, True), make_lists)
+            index = await _pair_index(self._view, lists.kind)
+            outgoing = await _adjacency(self._view, lists.kind, True)
             found = index.ranges(nears, fars) if lists.outward else index.ranges(fars, nears)
             ranges.append((lists._replace(adjacency=outgoing), *found))
         return self._between(nears, fars, ranges, sizes)
@@ -244,27 +252,35 @@ def _joined(found: list[Hops], in_order: bool) -> Hops:
     return hops.take(hops.owners.argsort(kind="stable")) if in_order else hops
 
 
-def _base_range(generation: Generation, kind: int | None) -> slice:
-    bounds = generation.edges.bounds
-    if kind is None:
-        return slice(1, bounds[-1])
-    return slice(*bounds[kind : kind + 2]) if kind + 1 < len(bounds) else slice(0, 0)
+def _adjacency(view: GraphView, kind: int | None, outward: bool) -> Awaitable[Adjacency]:
+    def arrays(sources: Array, targets: Array) -> list[Array]:
+        ends = (sources, targets) if outward else (targets, sources)
+        return Adjacency.arrays(*ends, first, is_sorted=outward and kind is not None)
+
+    first = view.edges.base_range(kind)[0]
+    key = "lists", kind, outward
+    return view.hold(key, partial(_derived, view.generation, key, Adjacency, arrays))
 
 
-async def _adjacency(generation: Generation, kind: int | None, outward: bool) -> Adjacency:
-    base, ends = _base_range(generation, kind), (generation.source, generation.target)
-    nears, fars = ends if outward else ends[::-1]
-
-    def make() -> Adjacency:
-        if outward and kind is not None:
-            return Adjacency(nears[base], base.start, fars)
-        order = pair_keys(nears[base], fars[base]).argsort()
-        return Adjacency(nears[base].take(order), (order + base.start).astype(np.int32), fars)
-
-    return await compute(base.stop - base.start, make)
+def _pair_index(view: GraphView, kind: int | None) -> Awaitable[PairIndex]:
+    key = "pairs", kind
+    return view.hold(key, partial(_derived, view.generation, key, PairIndex, PairIndex.arrays))
 
 
-async def _pair_index(generation: Generation, kind: int | None) -> PairIndex:
-    base = _base_range(generation, kind)
-    make = partial(PairIndex, generation.source[base], generation.target[base])
-    return await compute(base.stop - base.start, make)
+async def _derived(
+    generation: Generation,
+    key: tuple[Any, ...],
+    structure: Callable[[list[Array]], S],
+    arrays: Callable[[Array, Array], list[Array]],
+) -> S:
+    """Return a structure that is made from the ends of the base edges of the kind ``key[1]``."""
+    begin, end = generation.edges.base_range(key[1])
+
+    async def make() -> list[Array]:
+        pages = generation.edges.topology
+        with closing(await pages.pin(pages.chunks_between(begin, end))):
+            generation.file.budget.make_room(_DERIVING_BYTES * (end - begin))
+            ends = generation.source.between(begin, end), generation.target.between(begin, end)
+            return await compute(end - begin, partial(arrays, *ends))
+
+    return structure(await generation.arrays(repr(key), make))

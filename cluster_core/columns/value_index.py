@@ -4,11 +4,13 @@ It serves equality, ``IN`` and joins on numbers and strings, and ranges and orde
 lists versions, visible or not, so a reader keeps only the rows that its snapshot sees.
 
 Numbers are keyed as floats. Rounding preserves their order, so a lookup of an integer beyond 2^53
-finds a superset, which the filter after it narrows. Strings are keyed by their dictionary codes.
+finds a superset, which the filter after it narrows. Strings are keyed by their dictionary codes,
+or by a hash if they have none, which also finds a superset.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -38,13 +40,20 @@ class IndexPart(NamedTuple):
             np.concatenate([self.others, rows[~is_number]]),
         )
 
+    @classmethod
+    def of(cls, arrays: Sequence[Array]) -> IndexPart:
+        return cls(Postings(*arrays[:2]), Postings(*arrays[2:4]), arrays[4])
+
+    def arrays(self) -> list[Array]:
+        return [*self.numbers, *self.strings, self.others]
+
     @property
     def size_bytes(self) -> int:
         return self.numbers.size_bytes + self.strings.size_bytes + self.others.nbytes
 
 
 class ValueIndex:
-    """An index over ``column``, which it keeps alive because it holds its dictionary codes."""
+    """An index over ``column``, with which it is evicted because it holds its dictionary codes."""
 
     def __init__(self, column: PropertyColumn, base: IndexPart, end: int) -> None:
         self.column = column
@@ -59,7 +68,7 @@ class ValueIndex:
         for part in (self.tail, self.base):
             key: float
             if type(value) is str:
-                (keys, rows), key = part.strings, self.column.codes.get(value, -1)
+                (keys, rows), key = part.strings, self.column.key_of(value)
             elif type(value) is int or type(value) is float:
                 (keys, rows), key = part.numbers, float(value)
             else:

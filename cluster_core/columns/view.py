@@ -2,9 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+import math
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Hashable,
+    Iterable,
+    Iterator,
+    Sequence,
+)
+from contextlib import aclosing
 from functools import partial
-from typing import Final, NamedTuple, cast
+from typing import Final, NamedTuple, TypeVar, cast
 
 import numpy as np
 
@@ -18,8 +28,10 @@ from cluster_core.columns.arrays import (
     cuts,
     spread,
 )
-from cluster_core.columns.generation import Generation, WantedColumn, WantedIndex
-from cluster_core.columns.properties import UNDECODED, PropertyColumn
+from cluster_core.columns.data_file import NoRoom
+from cluster_core.columns.generation import Generation, Sized, WantedColumn, WantedIndex
+from cluster_core.columns.pages import Pages, Pin
+from cluster_core.columns.properties import STRING, TEXT, UNDECODED, PropertyColumn
 from cluster_core.columns.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import IndexPart, ValueIndex
@@ -31,11 +43,18 @@ from cluster_core.graph.model.values import Value
 
 __all__ = ["Gathered", "GraphView"]
 
-_DECODED_AT_A_TIME: Final = 500
-_DECODED_BYTES_AT_A_TIME: Final = 256 << 10
+S = TypeVar("S", bound=Sized)
+
 _DECODING_WORK: Final = 3
 _BYTES_PER_WORK: Final = 128
+_TEXTS_PER_WORK: Final = 5
+_DECODED_ROW_BYTES: Final = 9
+_INDEXED_ROW_BYTES: Final = 64
+"""The memory for a row while a value index is built."""
+_INDEXED_AT_A_TIME: Final = 8_192
 _GROWTH: Final = 8
+LIGHT_GROWTH: Final = 8
+"""Batches of large records grow by this factor while the statement reads only their columns."""
 
 
 class Gathered(NamedTuple):
@@ -50,6 +69,7 @@ class GraphView:
     """A generation at the snapshot of one statement. Arrays of numbers are int64.
 
     ``names`` are the properties that the statement reads. A record is decoded once for them all.
+    Call :meth:`hold_vertices` first. Every method may raise CacheFailed.
     """
 
     def __init__(
@@ -70,9 +90,12 @@ class GraphView:
         self.batch_rows = generation.batch_rows
         self.scanned = 0
         """The number of entities and adjacency entries read so far."""
+        self.held: Final[set[Hashable]] = set()
+        self.offered_bytes = math.inf
+        """What the statement could read from the file in the time that it takes on the store."""
+        self._batch_rows_max = VECTOR_ROWS
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
-        """Pinned, so that an eviction does not change dictionary codes during the statement."""
         generation.readers.add(self)
 
     def close(self) -> None:
@@ -81,17 +104,52 @@ class GraphView:
         A finished statement is a reference cycle, which may not be collected for a long time.
         """
         self.generation.readers.discard(self)
+        self.generation.file.budget.settle()
         self.__dict__ = {"scanned": self.scanned}
 
     def limit_batches(self, rows: int) -> None:
-        self.batch_rows = min(self.batch_rows, max(rows, 1))
+        self._batch_rows_max = min(self._batch_rows_max, max(rows, 1))
+        self.batch_rows = min(self.batch_rows, self._batch_rows_max)
 
     def sizes(self, first: int | None = None) -> Iterator[int]:
         """Yield batch sizes that grow from ``first``, for a consumer that may stop early."""
         size = first or VECTOR_ROWS
         while True:
             yield (size := min(size, self.batch_rows))
+            if size == self.batch_rows:
+                self.batch_rows = min(size * LIGHT_GROWTH, self._batch_rows_max)
             size *= _GROWTH
+
+    # Residency.
+
+    async def hold(self, key: Hashable, make: Callable[[], Awaitable[S]]) -> S:
+        """Return a derived structure, which is not evicted until the view is closed.
+
+        A short statement does not read back a large one. It leaves its offer and reads the store,
+        until the offers add up to the structure's size (the ski rental strategy).
+        """
+        generation = self.generation
+        self.held.add(key)
+        if (structure := generation.existing(key)) is not None:
+            return cast("S", structure)
+        if (debt := generation.debts.get(key, 0) - self.offered_bytes) > 0:
+            generation.debts[key] = debt
+            raise NoRoom("the column cache has evicted what the statement needs")
+        return await generation.derived(key, make)
+
+    async def hold_vertices(self) -> None:
+        """Keep the ids and kinds of all vertices resident, and their directory."""
+        generation, end = self.generation, self.vertices.base_end
+        await self.hold("vertices", partial(_pin, self.vertices.topology, 1, end))
+        await self.hold("directory", partial(_pin, generation.directory_pages, 1, end))
+
+    async def hold_edges(self, types: Iterable[str] | None) -> None:
+        """Keep the ids and ends of the edges of some types resident, or those of all edges."""
+        table = self.edges
+        for kind in table.kinds.of_types(types):
+            await self.hold(("edges", kind), partial(_pin, table.topology, *table.base_range(kind)))
+
+    # Versions.
 
     def rows(self, table: Table, numbers: Array) -> Array:
         """Return the visible rows of existing entities, whose contents count as read."""
@@ -99,8 +157,7 @@ class GraphView:
         return table.rows_at(numbers, self.timestamp)
 
     def exist(self, table: Table, numbers: Array) -> Array:
-        exist: Array = table.kinds_at(numbers, self.timestamp) != 0
-        return exist
+        return table.exist_at(numbers, self.timestamp)
 
     # Scans.
 
@@ -112,9 +169,9 @@ class GraphView:
 
     def have_kinds(self, table: Table, numbers: Array, wanted: Array) -> Array | bool:
         """Test entities against a mask of kinds. Return True if their range shows that all pass."""
-        low, high = numbers.min(), numbers.max()
+        low, high = int(numbers.min()), int(numbers.max())
         in_base = high < table.base_end and not table.relabelled
-        if in_base and wanted[table.kind[low] : table.kind[high] + 1].all():
+        if in_base and wanted[table.kind.item(low) : table.kind.item(high) + 1].all():
             self.reads.entities(table, numbers)
             return True
         return wanted.take(table.kind.take(self.rows(table, numbers)))
@@ -161,66 +218,102 @@ class GraphView:
 
     async def gather(self, table: Table, rows: Array, name: str) -> Gathered:
         """Read a property of ``rows``, decoding the records that have not been decoded for it."""
-        column = self._column(table, name)
+        column = self._columns.get((table, name)) or await self._column(table, name)
+        if column.pages.absent:
+            await column.pages.fetch(rows)
         tags = column.tags.take(rows)
         if tags.min(initial=1) == UNDECODED:
             missing = np.unique(rows[tags == UNDECODED])
-            await self._decode(table, missing, name, column)
-            wanted = WantedColumn(table, int(table.kind[missing[0]]), name, self._names)
+            await self._decode(table, missing, name)
+            wanted = WantedColumn(table, table.kind.item(int(missing[0])), name, self._names)
             self.generation.count_decoded(wanted, missing)
+            await column.pages.fetch(rows)
             tags = column.tags.take(rows)
         return Gathered(column, tags, rows)
 
-    async def decode_kind(self, table: Table, kind: int, name: str) -> None:
-        """Decode a property for the base rows of a kind, while there is room for it."""
-        column, (begin, end) = self._column(table, name), table.bounds[kind : kind + 2]
-        for start in range(begin, end, VECTOR_ROWS):
-            tags = column.tags[start : min(start + VECTOR_ROWS, end)]
-            missing = (tags == UNDECODED).nonzero()[0] + start
-            for at in range(0, len(missing), _DECODED_AT_A_TIME):
-                if not self.generation.may_grow(self._columns):
-                    return
-                await self._decode(table, missing[at : at + _DECODED_AT_A_TIME], name, column)
+    async def texts(self, column: PropertyColumn, rows: Array, data: Array) -> list[str]:
+        """Return the strings of ``rows``, which all have the tag ``TEXT``, given their data."""
+        texts = np.empty(len(rows), object)
+        async with aclosing(column.text_blocks(rows, data)) as blocks:
+            async for places, block, starts, lengths in blocks:
+                spans = map(slice, starts.tolist(), (starts + lengths).tolist())
+                texts[places] = [block[span].decode() for span in spans]
+                await self.spend(len(places) // _TEXTS_PER_WORK)
+        found: list[str] = texts.tolist()
+        return found
 
-    def _column(self, table: Table, name: str) -> PropertyColumn:
+    async def decode_kind(self, table: Table, kind: int, name: str) -> None:
+        """Decode a property for the base rows of a kind, while the disk has room for it."""
+        pages = (await self._column(table, name)).pages
+        begin, end = table.base_range(kind)
+        for chunk in pages.chunks_between(begin, end).tolist():
+            if chunk not in pages.extents and not self.generation.file.is_full:
+                rows = pages.rows_of(chunk)
+                await self._decode(
+                    table, np.arange(max(rows.start, begin), min(rows.stop, end)), name
+                )
+
+    async def _column(self, table: Table, name: str) -> PropertyColumn:
         if (column := self._columns.get((table, name))) is None:
-            make = partial(PropertyColumn, table.capacity)
-            column = self._columns[table, name] = self.generation.derived_now((table, name), make)
+            load = partial(self.generation.load_column, table, name)
+            column = self._columns[table, name] = await self.hold((table, name), load)
         return column
 
-    async def _decode(self, table: Table, rows: Array, name: str, column: PropertyColumn) -> None:
-        """Decode ``name`` into ``column``, and the statement's other properties that occur."""
-        async for some, decoded in self.decoded(table, rows):
-            column.fill(some, [it.get(name) for it in decoded])
-            for other in self._names:
-                if other != name and other in decoded[0]:
-                    self._column(table, other).fill(some, [it.get(other) for it in decoded])
-            await self.spend(len(some))
+    async def _decode(self, table: Table, rows: Array, name: str) -> None:
+        """Decode ``name`` for ascending rows, and save the chunks that this completes.
 
-    async def decoded(
+        A chunk that is half decoded is completed, since no statement reads a deleted row.
+        """
+        column = self._columns[table, name]
+        filled = await self._fill(table, rows[column.undecoded(rows)], name)
+        for chunk in column.pages.chunks_of(rows).tolist():
+            if len(rest := column.rest_of(chunk)):
+                filled |= await self._fill(table, rest, name)
+            for other in filled:
+                await self._columns[table, other].save(chunk)
+
+    async def _fill(self, table: Table, rows: Array, name: str) -> dict[str, None]:
+        """Decode ``name``, and the statement's other properties that occur. Return their names."""
+        filled = {name: None}
+        self.generation.file.budget.make_room(_DECODED_ROW_BYTES * len(rows))
+        async with aclosing(self.properties(table, rows)) as runs:
+            async for some, decoded in runs:
+                present = [other for other in self._names if other != name and other in decoded[0]]
+                for other in (name, *present):
+                    (await self._column(table, other)).fill(some, [it.get(other) for it in decoded])
+                    filled[other] = None
+                await self.spend(len(some))
+        return filled
+
+    def decoded(
+        self, table: Table, rows: Array
+    ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
+        """Like :meth:`properties`, for a caller that keeps the values in its batches."""
+        self.limit_batches(self.generation.batch_rows)
+        return self.properties(table, rows)
+
+    async def properties(
         self, table: Table, rows: Array
     ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
         """Yield ``rows`` in short runs, with all their properties."""
         decode = all_properties if table is self.vertices else decode_all_properties
-        for some, payloads in self.payloads(table, rows):
-            yield some, list(decode(payloads))
-            size = sum(map(len, payloads))
-            await self.spend(_DECODING_WORK * len(some) + size // _BYTES_PER_WORK)
+        async with aclosing(table.payloads(rows)) as runs:
+            async for some, payloads in runs:
+                yield some, list(decode(payloads))
+                size = sum(map(len, payloads))
+                await self.spend(_DECODING_WORK * len(some) + size // _BYTES_PER_WORK)
 
-    def payloads(self, table: Table, rows: Array) -> Iterator[tuple[Array, list[bytes]]]:
-        """Yield ``rows`` in short runs, with their payloads."""
-        least = _DECODED_BYTES_AT_A_TIME // _DECODED_AT_A_TIME
-        weights = np.maximum(table.length.take(rows), least)
-        for cut in cuts(weights, iter(lambda: _DECODED_BYTES_AT_A_TIME, 0)):
-            yield rows[cut], table.payloads(rows[cut])
-
-    def records(self, numbers: Array) -> list[Vertex]:
-        """Decode existing vertices."""
+    async def records(self, numbers: Array, bytes_max: int) -> list[Vertex] | None:
+        """Decode vertices. Return None if they are larger than that, or if one does not exist."""
+        self.limit_batches(self.generation.batch_rows)
         table, rows = self.vertices, self.rows(self.vertices, numbers)
+        await table.heads.fetch(rows)
+        if table.length.take(rows).sum() > bytes_max or not self.exist(table, numbers).all():
+            return None
         self.scanned += len(rows)
-        written = table.begin.take(rows).tolist()
-        records = map(decode_record, table.ids(numbers), written, table.payloads(rows))
-        return cast("list[Vertex]", list(records))
+        written = table.written.take(rows).tolist()
+        payloads = [payload async for _, some in table.payloads(rows) for payload in some]
+        return cast("list[Vertex]", list(map(decode_record, table.ids(numbers), written, payloads)))
 
     # Value indexes.
 
@@ -231,34 +324,49 @@ class GraphView:
     async def index(self, labels: tuple[str, ...], name: str) -> ValueIndex:
         """Return an index of the vertices with ``labels`` by a property, building it if needed."""
         table = self.vertices
-        index = await self.generation.derived((labels, name), partial(self._build, labels, name))
+        self.held.add((table, name))  # evicting the column would evict the index
+        index = await self.hold((labels, name), partial(self._build, labels, name))
         end = table.end
         while (begin := index.end) < end:
             wanted = self.kinds_with(table, labels)
-            rows = wanted.take(table.kind[begin:end]).nonzero()[0] + begin
+            rows = wanted.take(table.kind.take(np.arange(begin, end))).nonzero()[0] + begin
             if not len(rows):  # most writes are to other labels
                 index.end = end
                 break
-            entries = await self._entries(rows, name, index.column)
+            entries = await self._entries(rows, name)
             if index.end == begin:  # or another statement has extended it meanwhile
                 index.tail, index.end = index.tail.extended(rows, *entries), end
         return index
 
     async def _build(self, labels: tuple[str, ...], name: str) -> ValueIndex:
-        table, column = self.vertices, self._column(self.vertices, name)
-        ranges = table.base_ranges(self.kinds_with(table, labels))
-        rows = np.concatenate([EMPTY, *(np.arange(*it) for it in ranges)])
-        entries = await self._entries(rows, name, column)
-        base = await compute(len(rows), partial(IndexPart().extended, rows, *entries))
-        return ValueIndex(column, base, table.base_end)
+        table, column = self.vertices, await self._column(self.vertices, name)
 
-    async def _entries(self, rows: Array, name: str, column: PropertyColumn) -> tuple[Array, Array]:
-        for begin in range(0, len(rows), VECTOR_ROWS):
-            some = rows[begin : begin + VECTOR_ROWS]
-            await self._decode(
-                self.vertices, some[column.tags.take(some) == UNDECODED], name, column
-            )
-        return await compute(len(rows), lambda: (column.tags.take(rows), column.data.take(rows)))
+        async def make() -> list[Array]:
+            ranges = list(table.base_ranges(self.kinds_with(table, labels)))
+            count = sum(end - begin for begin, end in ranges)
+            self.generation.file.budget.make_room(_INDEXED_ROW_BYTES * count)
+            rows = np.concatenate([EMPTY, *(np.arange(*it) for it in ranges)])
+            entries = await self._entries(rows, name)
+            return (await compute(count, partial(IndexPart().extended, rows, *entries))).arrays()
+
+        arrays = await self.generation.arrays(repr((labels, name)), make, column.save_dictionary)
+        return ValueIndex(column, IndexPart.of(arrays), table.base_end)
+
+    async def _entries(self, rows: Array, name: str) -> tuple[Array, Array]:
+        """Return the tags and the data of ascending rows. A text appears as a string."""
+        column = await self._column(self.vertices, name)
+        tags, data = np.zeros(len(rows), np.uint8), np.zeros(len(rows), np.int64)
+        for begin in range(0, len(rows), _INDEXED_AT_A_TIME):
+            some = rows[part := slice(begin, begin + _INDEXED_AT_A_TIME)]
+            if column.undecoded(some).any():
+                await self._decode(self.vertices, some, name)
+            await column.pages.fetch(some)
+            tags[part], data[part] = column.tags.take(some), column.data.take(some)
+            if len(chosen := (tags[part] == TEXT).nonzero()[0] + begin):
+                texts = await self.texts(column, rows.take(chosen), data.take(chosen))
+                tags[chosen], data[chosen] = STRING, list(map(column.key_of, texts))
+            await self.spend(len(chosen) + len(some) // 100)
+        return tags, data
 
     def lookup(
         self, parts: Sequence[Postings], low: Array, high: Array, sizes: Iterator[int]
@@ -290,3 +398,7 @@ class GraphView:
         numbers = table.numbers_of(rows)
         is_old_enough = table.begin.take(rows) <= self.timestamp
         return numbers, (table.rows_at(numbers, self.timestamp) == rows) & is_old_enough
+
+
+def _pin(pages: Pages, begin: int, end: int) -> Awaitable[Pin]:
+    return pages.pin(pages.chunks_between(begin, end))

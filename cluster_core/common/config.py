@@ -198,7 +198,7 @@ class StorageConfig:
 
     The default is about 80,000 adjacency lists of ten edges (``storage/cache.py``)."""
     column_cache_bytes_max: int = 1 << 30
-    """Size of the column cache (``columns/``), which serves Cypher reads. 0 disables it."""
+    """Memory of the column cache (``columns/``), which serves Cypher reads. 0 disables it."""
     search_index_bytes_max: int = 1 << 30
     """Memory for all vector and full-text indexes (``search/``). One that does not fit fails."""
     reopen_after_ms: int = 500

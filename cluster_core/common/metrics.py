@@ -48,7 +48,10 @@ class ColumnCacheMetrics:
     """Statements that wanted to, and read the store instead."""
     builds: int = 0
     is_too_large: bool = False
-    """The graph did not fit the budget when the cache was last built."""
+    """A lack of memory or of disk space for the cache has recently slowed statements down."""
+    reopenings: int = 0
+    """The builds that opened saved files."""
+    read_bytes: int = 0
 
 
 @dataclass(slots=True)

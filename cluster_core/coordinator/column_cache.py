@@ -7,30 +7,37 @@ filled by pulling (``coordinator/read/version_source.py``), under these rules:
    for its log and its intents. A partition whose log has not grown since it was found quiet needs
    no read, so an unchanged cluster costs a statement one comparison per partition.
 2. It serves no timestamp below its base, and no read that skips intents.
-3. It is dropped when history may have changed outside the change log: when a mode has changed
-   (restore, standby), a local replica has been replaced, or any replica has diverged.
+3. It is dropped, and its files are deleted, when history may have changed outside the change log:
+   when a mode has changed (restore, standby), or any replica has diverged.
+4. A generation that is opened from its files first reads every partition from its watermark on.
 
 The cache is an optimization. Whenever it cannot serve a statement, in time or at all, the statement
-reads the store. It uses only memory that the server's budget has free. When work needs that, the
-cache gives up what it has derived, then its tables, and then a running build.
+reads the store. When work needs its memory, the cache evicts what it can, then closes a generation
+that no statement reads, and then ends a running build.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import weakref
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import aclosing, closing, suppress
+from copy import copy
+from dataclasses import dataclass
+from functools import partial
 from itertools import chain, compress, starmap
 from operator import attrgetter
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from cluster_core.columns import compaction
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.budget import CacheBudget
 from cluster_core.columns.builder import Builder
+from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
 from cluster_core.columns.generation import Generation, Version, WantedIndex
+from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
@@ -39,7 +46,7 @@ from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_slices
-from cluster_core.common.types import META_GROUP, NodeId, Partition, Timestamp
+from cluster_core.common.types import NodeId, Partition, Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.version_source import (
@@ -49,26 +56,31 @@ from cluster_core.coordinator.read.version_source import (
     VersionSource,
 )
 from cluster_core.errors import HistoryCollected, KotobaError, OutcomeUnknown
-from cluster_core.graph.model.records import VERTEX, record_kind
+from cluster_core.graph.model.records import VERTEX, record_kind, split_edge
 from cluster_core.query.cached_scans import CachedGather
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.replica import Replica
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import together
 from cluster_core.storage import keys
 
-__all__ = ["ColumnCache"]
+__all__ = ["ColumnCache", "History"]
 
 log = logging.getLogger("kotoba.columns")
 
 RETRY_S: Final = 1.0
 """The least pause after a failed build."""
 FAILED_PAUSE: Final = 2
-"""The pause grows by this many times the duration of the failed build."""
-CRAMPED_PAUSE: Final = 10
-"""After the cache has run out of memory, builds are this many times their duration apart."""
-TOO_LARGE_PAUSE: Final = 100
-"""After a build that did not fit, the pause is this many times its duration."""
+"""The pause grows by this many times the duration of the builds that have failed in a row."""
+PAUSE_S_MAX: Final = 600.0
+SAVE_S: Final = 60.0
+"""The cache is advanced and saved this often, so that its watermark stays in the change log."""
+SAVE_DERIVED_S: Final = 5.0
+"""It is saved this often while its file grows."""
+TAIL_SHARE: Final = 2
+TAIL_BYTES_MIN: Final = 4 << 20
+"""The tail may take the budget divided by the share, or at least this. It is compacted at half."""
+DISK_RESERVES: Final = 2
+"""The files are written while so many times the disk reserve is free, and deleted at half that."""
 SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
 FOLLOWER_S_MAX: Final = 1.0
@@ -78,78 +90,90 @@ LEADERS_ONLY_S: Final = 30.0
 REST_SHARE: Final = 0.5
 REST_S_MAX: Final = 0.005
 REST_TURNS: Final = 24
+_WORK_PER_REST: Final = 1_000
 _KEY: Final = np.dtype(
     [("group", f">u{keys.GROUP_BYTES}"), ("table", "u1"), ("id", ">u8"), ("time", ">u8")]
 )
 """A versioned ENTITY key. An id is unique only together with its group."""
 _CHANGES_PER_TURN: Final = 200
+_TYPES_PER_TURN: Final = 2_000
 _KEPT_SINCE: Final = attrgetter("horizon", "mode.begins")
 
 _Read = Callable[[NodeId, list[Partition]], Coroutine[None, None, None]]
-
-
-class _Overflow(Exception):
-    """The versions do not fit the budget."""
-
-
-class _Starved(Exception):
-    """A build would fit the budget, but running work holds the memory."""
 
 
 class _Superseded(Exception):
     """A generation cannot be advanced, because its tail is full or a mode has changed."""
 
 
-class _Current(NamedTuple):
-    """A generation, how far it has read, and the local replicas that it has seen."""
+class History(NamedTuple):
+    """What a server knows of changes to its history that the change log does not have."""
+
+    epoch: Callable[[], int]
+    """That of :class:`ChangeCursor`."""
+    quarantine_changes: Callable[[], int]
+    """The part of the epoch that starts at 0 again after a restart."""
+
+
+@dataclass(slots=True)
+class _Current:
+    """A generation, and how far it has read."""
 
     generation: Generation
     cursor: ChangeCursor
-    replicas: dict[int, weakref.ref[Replica]]
+    point: ReadPoint
+    """The snapshot at the watermark."""
+    owner: bytes
+    is_full: bool = False
+    """The tail is due for compaction."""
+    saved_end: int = -1
+    """The end of its file when it was last saved."""
 
 
 class ColumnCache:
-    """The column cache of one server. ``epoch`` is that of :class:`ChangeCursor`."""
+    """The column cache of one server."""
 
     def __init__(
         self,
         source: VersionSource,
+        queries: Queries,
         host: ReplicationHost,
-        epoch: Callable[[], int],
+        history: History,
+        files: SavedGenerations,
         metrics: ColumnCacheMetrics,
         bytes_max: int,
         memory: MemoryBudget,
+        disk_reserve_bytes: int,
     ) -> None:
         self._source = source
+        self._queries = queries
         self._host = host
-        self._epoch = epoch
+        self._epoch, self._quarantine_changes = history
+        self._files = files
+        self._files_quarantines = 0
+        """The quarantine changes that had happened before the saved generation was built."""
         self._metrics = metrics
-        self._bytes_max = bytes_max
-        self._memory = memory
-        self._reservation = memory.register("column_cache", self._shrink)
-        self._unfinished_bytes = 0
-        """The size of the running build."""
+        reserved = DISK_RESERVES * disk_reserve_bytes
+        self._budget = CacheBudget(memory, bytes_max, reserved, metrics, self._give_up)
         self._current: _Current | None = None
-        self._retired: weakref.WeakSet[Generation] = weakref.WeakSet()
-        """Replaced generations. They count toward the budget while statements read them."""
         self._building: asyncio.Task[None] | None = None
         self._build_began = 0.0
         self._build_ends = 0.0
         """When the running build is expected to have read all partitions."""
-        self._build_s = 0.0
-        """The duration of the last build."""
+        self._failed_s = 0.0
+        """The duration of the builds since the last one that succeeded."""
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._advance_began = 0.0
         self._leaders_until = 0.0
         self._deriving: asyncio.Task[None] | None = None
+        self._saved_at = 0.0
+        self._refreshed_at = 0.0
         self._is_closed = False
 
     @property
     def is_enabled(self) -> bool:
-        """False if the cache is turned off, or the graph was recently found too large for it."""
-        is_paused = asyncio.get_running_loop().time() < self._paused_until
-        return self._bytes_max > 0 and not (self._metrics.is_too_large and is_paused)
+        return self._budget.bytes_max > 0
 
     @property
     def latest(self) -> Generation | None:
@@ -168,17 +192,25 @@ class ColumnCache:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        self._current = None
-        self._reservation.release()
+        await self._files.abandon_draft()
+        if (current := self._valid()) is not None:
+            await self._save(current)
+        await self._sweep()
+        await self._files.folder.close()
+        self._budget.others.clear()
+        self._budget.build_bytes, self._budget.current, self._current = 0, None, None
+        self._budget.trim()
 
     async def at(self, point: ReadPoint, patience_s: float) -> Generation | None:
         """Return a generation that serves ``point``, or None if there is none in time."""
         generation = None if point.skip_intents else await self._reach(point, patience_s)
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
-        self.trim()
+        self._budget.trim()
         if generation is not None and generation.wanted:
             self._start_deriving(generation)
+        if (current := self._current) is not None and current.is_full:
+            self.build(current.point)  # only a cache that is read is worth compacting
         return generation
 
     def peek(self, point: ReadPoint) -> Generation | None:
@@ -193,7 +225,7 @@ class ColumnCache:
     def is_complete(self, partition: Partition, point: ReadPoint) -> bool:
         """Apply rule 1 to one partition, in the turn of a :meth:`peek` that has succeeded."""
         assert self._current is not None
-        generation, cursor, _ = self._current
+        generation, cursor = self._current.generation, self._current.cursor
         if point.timestamp <= generation.watermark:
             return True
         index = point.applied.get(partition)
@@ -209,40 +241,16 @@ class ColumnCache:
         """Return the scatter-gather of a JSON query, whose long scans read this cache."""
         return CachedGather(host, point, limits, deadline, self)
 
-    @property
-    def _room_bytes(self) -> int:
-        """The size that the cache may have now."""
-        return min(self._bytes_max, self._reservation.room_bytes)
-
-    def trim(self) -> None:
-        """Evict what statements have derived beyond the budget, from old generations first."""
-        self._trim_to(min(self._bytes_max, self._reservation.room_bytes - self._unfinished_bytes))
-
-    def _trim_to(self, size_bytes: int) -> None:
-        generations = self._still_read() if self._retired else []
-        generations += [] if self._current is None else [self._current.generation]
-        size = 0
-        for done, generation in enumerate(generations, 1):
-            newer = sum(map(attrgetter("size_bytes"), generations[done:]))
-            size += generation.shrink(size_bytes - size - newer)
-        self._metrics.size_bytes = size
-        self._reservation.record(size + self._unfinished_bytes)
-
-    def _shrink(self, size_bytes: int) -> None:
-        """Give memory back to the budget. Tables that statements read are freed when those end."""
-        self._trim_to(size_bytes - self._unfinished_bytes)
-        if self._reservation.size_bytes > size_bytes and self._current is not None:
-            resume = asyncio.get_running_loop().time() + RETRY_S + CRAMPED_PAUSE * self._build_s
-            self._paused_until = max(self._paused_until, resume)
+    def _give_up(self, size_bytes: int) -> None:
+        """Free the memory that eviction cannot. The generation can be opened again later."""
+        if (generation := self.latest) is not None and not generation.readers:
+            self._paused_until = asyncio.get_running_loop().time() + RETRY_S
             self._replace(None)
-        if self._reservation.size_bytes > size_bytes and self._unfinished_bytes:
+        if self._budget.size_bytes > size_bytes and self._budget.build_bytes:
             assert self._building is not None
             self._building.cancel()
-            self._unfinished_bytes = 0
-            self._trim_to(size_bytes)
-
-    def _still_read(self) -> list[Generation]:
-        return sorted((it for it in self._retired if it.readers), key=lambda it: it.floor)
+            self._budget.build_bytes = 0
+            self._budget.trim()
 
     async def _reach(self, point: ReadPoint, patience_s: float) -> Generation | None:
         loop = asyncio.get_running_loop()
@@ -262,12 +270,9 @@ class ColumnCache:
             if point.timestamp <= generation.watermark:
                 return generation if self._has_history(generation, point) else None
             if self._advancing is None and not current.cursor.stale(point):
-                generation.watermark = point.timestamp
+                generation.watermark, current.point = point.timestamp, point
                 return generation
-            if self._advancing is None:
-                self._advance_began = loop.time()
-                self._advancing = spawn(self._advance(current, point), name="column cache update")
-            advancing = self._advancing
+            advancing = self._advancing or self._start_advancing(current, point)
             await asyncio.wait([advancing], timeout=max(deadline - loop.time(), 0))
             if not advancing.done() or advancing.cancelled() or advancing.exception():
                 return None
@@ -276,21 +281,15 @@ class ColumnCache:
         return None
 
     def _valid(self) -> _Current | None:
-        """Return the current generation, unless rule 3 drops it."""
-        current = self._current
-        if current is not None and (self._is_replaced(current) or not current.cursor.is_valid()):
-            self._replace(None)
+        """Return the current generation, unless it is damaged or rule 3 drops it."""
+        if (current := self._current) is None:
+            return None
+        if current.generation.file.is_damaged:
+            log.warning("a file of the column cache is damaged; the cache is built again")
+            self._discard()
+        elif not current.cursor.is_valid():
+            self._discard()
         return self._current
-
-    def _is_replaced(self, current: _Current) -> bool:
-        """Return True if a local replica has been replaced. Records those that have joined."""
-        for group, replica in self._host.replicas.items():
-            known = current.replicas.get(group)
-            if known is None and replica.has_joined:
-                current.replicas[group] = weakref.ref(replica)
-            elif known is not None and known() is not replica and group != META_GROUP:
-                return True
-        return False
 
     def _has_history(self, generation: Generation, point: ReadPoint) -> bool:
         """A read below the GC threshold is left to the store, which refuses it."""
@@ -302,41 +301,64 @@ class ColumnCache:
 
     def _replace(self, current: _Current | None) -> None:
         if self._current is not None:
-            self._retired.add(self._current.generation)
+            self._budget.others.add(self._current.generation)
         if self._deriving is not None:
             self._deriving.cancel()
+            self._deriving = None
         self._current = current
-        self.trim()
+        self._budget.current = self.latest
+        self._budget.trim()
+
+    def _discard(self) -> None:
+        self._files.condemn()
+        self._replace(None)
 
     # Advancing. It runs in a task of its own, so that a statement's timeout cannot tear it.
 
-    async def _advance(self, current: _Current, point: ReadPoint) -> bool:
-        """Append the versions up to ``point``, and return True if that succeeded."""
-        generation, states = current.generation, dict(current.cursor.states)
-        is_usable = False  # an unexpected error may leave a part of the versions in the tail
+    def _start_advancing(self, current: _Current, point: ReadPoint) -> asyncio.Task[bool]:
+        self._advance_began = asyncio.get_running_loop().time()
+        self._advancing = spawn(self._advanced(current, point), name="column cache update")
+        return self._advancing
+
+    async def _advanced(self, current: _Current, point: ReadPoint) -> bool:
+        """Return True if the generation has reached ``point``."""
         try:
-            try:
-                vertices, edges = await self._changes(current, point, states)
-            except KotobaError as error:
-                is_usable = not isinstance(error, HistoryCollected)
-                return False
-            await _apply(generation.change_vertex, vertices)
-            await _apply(generation.change_edge, edges)
-            is_usable = True
-        except _Superseded:
-            return False
-        except _Overflow:
-            resume = self._build_began + CRAMPED_PAUSE * self._build_s
-            self._paused_until = max(self._paused_until, resume)
+            await self._advance(current, point)
+        except BaseException as error:
+            is_stale = isinstance(error, _Superseded | HistoryCollected)
+            if self._current is current and is_stale:
+                self._discard()
+            elif self._current is current and current.generation.is_torn:
+                self._replace(None)
+            if not isinstance(error, _Superseded | KotobaError):
+                raise
             return False
         finally:
             self._advancing = None
-            if not is_usable and self._current is current:
-                self._replace(None)
-        generation.watermark, current.cursor.states = point.timestamp, states
-        if 2 * generation.tail_rows > generation.tail_capacity and self._current is current:
-            self.build(point)
         return True
+
+    async def _advance(self, current: _Current, point: ReadPoint) -> None:
+        """Append the versions up to ``point``. Raises _Superseded or a KotobaError."""
+        generation, states = current.generation, dict(current.cursor.states)
+        view = GraphView(generation, generation.watermark, (), _resting(), None)
+        with closing(view):
+            vertices, edges = await self._changes(current, point, states)
+            if vertices or edges:
+                await view.hold_vertices()
+            async for some in in_slices(edges, _TYPES_PER_TURN):
+                await view.hold_edges(split_edge(version.record)[0] for version in some)
+            await _apply(generation.change_vertex, vertices)
+            await _apply(generation.change_edge, edges)
+            generation.complete(point.timestamp)
+        current.point, current.cursor.states = point, states
+        current.is_full = (
+            2 * generation.tail_rows > generation.tail_capacity
+            or 2 * generation.tail_bytes > self._tail_bytes_max
+        )
+
+    @property
+    def _tail_bytes_max(self) -> int:
+        return max(self._budget.bytes_max // TAIL_SHARE, TAIL_BYTES_MIN)
 
     async def _changes(
         self, current: _Current, point: ReadPoint, states: dict[Partition, PartitionState]
@@ -344,21 +366,21 @@ class ColumnCache:
         """Return the new versions of vertices and those of edges, and update ``states``."""
         generation, vertices, edges = current.generation, list[Version](), list[Version]()
         rows_left = generation.tail_capacity - generation.tail_rows
-        bytes_left = self._room_bytes - generation.table_bytes
+        size = 0
 
         async def read(server: NodeId, partitions: list[Partition]) -> None:
-            nonlocal bytes_left
+            nonlocal size
             pages = self._source.pages(server, partitions, point, generation.watermark, states)
             async with aclosing(pages):
                 async for page in pages:
                     for version in _versions_of(page):
                         is_vertex = record_kind(version.record) == VERTEX
                         (vertices if is_vertex else edges).append(version)
-                    bytes_left -= TAIL_ROW_BYTES * len(page.records) + sum(map(len, page.records))
-                    if len(vertices) + len(edges) > rows_left:
+                    size += TAIL_ROW_BYTES * len(page.records) + sum(map(len, page.records))
+                    is_too_large = size and generation.tail_bytes + size > self._tail_bytes_max
+                    if is_too_large or len(vertices) + len(edges) > rows_left:
                         raise _Superseded
-                    if bytes_left < 0:
-                        raise _Overflow
+                    self._budget.make_room(size)
 
         servers = self._source.by_server(current.cursor.stale(point), point)
         await self._read_all(servers, read)
@@ -380,117 +402,209 @@ class ColumnCache:
             raise OutcomeUnknown("a follower did not reach the snapshot in time") from None
         self._leaders_until = 0.0
 
-    # Building.
+    # Upkeep.
 
-    async def warm_up(self, queries: Queries) -> None:
-        """Build the cache of a large graph ahead of its first read, until cancelled.
+    async def run(self) -> None:
+        """Build, advance and save the cache in the background, until cancelled.
 
-        This happens at the start and in each new epoch, such as after a bulk load or a restore.
+        The cache of a large graph is built ahead of its first read. This happens at the start and
+        in each new epoch, such as after a bulk load or a restore.
         """
         while True:
             epoch = self._epoch()
             if self._source.has_large_graph():
-                await self._build_when_readable(queries)
-            while self._epoch() == epoch:  # noqa: ASYNC110 (an epoch has several sources)
+                await self._build_when_readable()
+            while self._epoch() == epoch:
                 await asyncio.sleep(RETRY_S)
+                await self._keep_up()
 
-    async def _build_when_readable(self, queries: Queries) -> None:
-        while self._valid() is None and self.is_enabled:
+    async def _build_when_readable(self) -> None:
+        while self._valid() is None:
+            await self._sweep()
             with suppress(KotobaError):
-                snapshot, _ = await queries.lasting(Freshness(), None, within(RETRY_S))
-                if self._valid() is None and (building := self.build(snapshot.point)):
-                    await asyncio.wait([building])
+                if asyncio.get_running_loop().time() >= self._paused_until:
+                    point = await self._now()
+                    if self._valid() is None and (building := self.build(point)):
+                        await asyncio.wait([building])
             await asyncio.sleep(RETRY_S / 4)
 
-    def build(self, point: ReadPoint) -> asyncio.Task[None] | None:
-        """Return the running build, starting one at ``point`` unless builds are paused.
+    async def _now(self) -> ReadPoint:
+        snapshot, _ = await self._queries.lasting(Freshness(), None, within(RETRY_S))
+        return snapshot.point
 
-        They also pause while running statements hold old generations that exceed the budget.
+    async def _keep_up(self) -> None:
+        self._budget.expire_shortage()
+        self._budget.trim()
+        await self._sweep()
+        if (current := self._valid()) is None:
+            return
+        now = asyncio.get_running_loop().time()
+        if is_due := now >= self._refreshed_at + SAVE_S:
+            self._refreshed_at = now
+            with suppress(KotobaError):
+                point = await self._now()
+                is_behind = point.timestamp > current.generation.watermark
+                if is_behind and self._valid() is current and self._advancing is None:
+                    await asyncio.wait([self._start_advancing(current, point)])
+        has_grown = current.generation.file.end != current.saved_end
+        if is_due or (has_grown and now >= self._saved_at + SAVE_DERIVED_S):
+            await self._save(current)
+
+    async def _sweep(self) -> None:
+        """Delete the files if rule 3 demands it, or if the store needs the disk space."""
+        self._valid()
+        if self._files_quarantines != (changes := self._quarantine_changes()):
+            self._files_quarantines = changes
+            self._files.condemn()
+        if await self._files.is_disk_short(self._budget):
+            if self._current is not None:
+                log.warning("the disk is nearly full; the files of the column cache are deleted")
+                self._budget.report_shortage()
+            self._discard()
+        await self._files.sweep()
+
+    async def _save(self, current: _Current) -> None:
+        turns = {partition: state.turn for partition, state in current.cursor.states.items()}
+        generation, self._saved_at = current.generation, asyncio.get_running_loop().time()
+        await self._files.save(
+            generation,
+            current.owner,
+            turns,
+            current.point.applied,
+            lambda: self._valid() is current,
+        )
+        current.saved_end = generation.file.end
+
+    # Building.
+
+    def build(self, point: ReadPoint) -> asyncio.Task[None] | None:
+        """Return the running build, starting one unless the last has just failed.
+
+        It compacts the current generation. Without one it opens the saved one, or reads the store.
         """
         now = asyncio.get_running_loop().time()
-        is_allowed = self._bytes_max and not self._is_closed and now >= self._paused_until
-        has_room = sum(it.table_bytes for it in self._still_read()) <= self._room_bytes
-        if self._building is None and is_allowed and has_room:
+        is_allowed = self.is_enabled and not self._is_closed and now >= self._paused_until
+        if self._building is None and is_allowed:
             self._build_began = self._build_ends = now
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
     async def _build(self, point: ReadPoint) -> None:
-        loop, metrics = asyncio.get_running_loop(), self._metrics
-        pause_s = RETRY_S
+        loop, current = asyncio.get_running_loop(), None
         try:
-            self._replace(await self._built(point))
-            metrics.builds += 1
-            metrics.is_too_large, pause_s = False, 0.0
-            self._build_s = loop.time() - self._build_began
-            log.debug("built the column cache in %.2f s", self._build_s)
-        except _Overflow:
-            if not metrics.is_too_large:
-                log.warning("the graph does not fit the column cache; Cypher reads the store")
-            metrics.is_too_large = True
-            pause_s += TOO_LARGE_PAUSE * (loop.time() - self._build_began)
-        except _Starved:
-            log.info("the column cache was not built, because running work needs the memory")
-            pause_s += CRAMPED_PAUSE * (loop.time() - self._build_began)
+            await self._sweep()
+            current = await self._next(point)
+            self._files.adopt_draft()
+            self._budget.build_bytes = 0
+            self._replace(current)
+            self._metrics.builds += 1
+            self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
+            log.debug("built the column cache in %.2f s", loop.time() - self._build_began)
+            self._start_deriving(current.generation)
+        except DiskFull as error:
+            if not self._metrics.is_too_large:
+                log.warning("%s; Cypher reads the store", error)
+            self._budget.report_shortage()
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
-            pause_s += FAILED_PAUSE * (loop.time() - self._build_began)
         finally:
-            self._building, self._paused_until = None, loop.time() + pause_s
-            self._unfinished_bytes = 0
-            self.trim()
+            self._failed_s = 0 if current else self._failed_s + loop.time() - self._build_began
+            pause_s = 0 if current else min(RETRY_S + FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
+            self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0
+            self._budget.trim()
+            try:
+                await self._files.abandon_draft()
+            finally:
+                self._building = None
+
+    async def _next(self, point: ReadPoint) -> _Current:
+        if (current := self._current) is None:
+            return await self._reopened(point) or await self._built(point)
+        if current.generation.omits_edges:  # only the store knows if they have been repaired
+            return await self._built(point)
+        return await self._compacted(current)
+
+    async def _reopened(self, point: ReadPoint) -> _Current | None:
+        """Apply rule 4. Return None if there are no files, or if they cannot be brought forward."""
+        cursor = ChangeCursor(self._host, self._epoch)
+        if (found := await self._files.open(self._budget)) is None:
+            return None
+        generation, saved = found
+        self._budget.others.add(generation)
+        cursor.states = {partition: PartitionState(turn) for partition, turn in saved.turns.items()}
+        if not _continues(point, saved.watermark, saved.applied):
+            point = await self._now()
+        current = _Current(generation, cursor, point, saved.owner)
+        try:
+            if _continues(point, saved.watermark, saved.applied):
+                await self._advance(current, point)
+                self._metrics.reopenings += 1
+                return current
+        except (_Superseded, HistoryCollected, CacheFailed) as error:
+            if isinstance(error, NoRoom):
+                raise
+        log.info("the files of the column cache are out of date")
+        self._files.condemn()
+        return None
+
+    async def _builder(self, timestamp: Timestamp) -> Builder:
+        file, scratch = await self._files.create(timestamp, self._budget)
+        return Builder(timestamp, file, scratch, self._budget.resize_build, _resting())
 
     async def _built(self, point: ReadPoint) -> _Current:
-        builder, cursor = Builder(point.timestamp), ChangeCursor(self._host, self._epoch)
+        cursor, owner = ChangeCursor(self._host, self._epoch), self._files.owner()
+        builder = await self._builder(point.timestamp)
         began = asyncio.get_running_loop().time()
-        local = self._host.replicas.items()
-        replicas = {group: weakref.ref(it) for group, it in local if it.has_joined}
         for server, partitions in self._source.by_server(sorted(point.applied), point).items():
             async with aclosing(
                 self._source.pages(server, partitions, point, None, cursor.states)
             ) as pages:
                 async for page in pages:
-                    builder.add(*_visible(page, point.timestamp))
-                    self._make_room(builder.size_bytes)
+                    await builder.add(*_visible(page, point.timestamp))
                     if len(page.finished) < len(partitions):
                         began = await _rest(began)
                         share = (len(cursor.states) + 1) / len(point.applied)
                         self._build_ends = self._build_began + (began - self._build_began) / share
-        generation = await builder.finish()
-        self._unfinished_bytes = 0
-        return _Current(generation, cursor, replicas)
+        return _Current(await builder.finish(), cursor, point, owner)
+
+    async def _compacted(self, current: _Current) -> _Current:
+        old, cursor, point = current.generation, copy(current.cursor), current.point
+        with closing(GraphView(old, old.watermark, (), _resting(), None)) as view:
+            builder = await self._builder(view.timestamp)
+            await compaction.merge(view, builder)
+        new = await builder.finish()
+        del builder
+        self._budget.resize_build(1)  # it can still be ended for its memory
+        self._budget.others.add(new)
+        view_of = partial(GraphView, new, new.floor, spend=_resting(), log=None)
+        with suppress(NoRoom):
+            await compaction.carry_over(old, new, view_of, lambda: self._current is current)
+        return _Current(new, cursor, point, current.owner)
 
     async def _derive_wanted(self, generation: Generation) -> None:
-        """Build the value indexes and decode the columns that short statements keep missing."""
-        began = asyncio.get_running_loop().time()
+        """Load a base that fits, and derive what short statements keep missing."""
+        with suppress(CacheFailed):
+            await generation.preload()
+            while generation.wanted and generation is self.latest:
+                wanted = generation.wanted.pop()
+                names = wanted.also_decoded
+                with closing(
+                    GraphView(generation, generation.watermark, names, _resting(), None)
+                ) as view:
+                    if isinstance(wanted, WantedIndex):
+                        await view.index(wanted.labels, wanted.key)
+                    else:
+                        await view.decode_kind(wanted.table, wanted.kind, wanted.key)
+        self._budget.trim()
 
-        async def spend(work: int) -> None:
-            nonlocal began
-            began = await _rest(began)
 
-        while generation.wanted and generation is self.latest:
-            wanted = generation.wanted.pop()
-            view = GraphView(generation, generation.watermark, wanted.also_decoded, spend, None)
-            with closing(view):
-                if isinstance(wanted, WantedIndex):
-                    await view.index(wanted.labels, wanted.key)
-                else:
-                    await view.decode_kind(wanted.table, wanted.kind, wanted.key)
-            self.trim()
-
-    def _make_room(self, size_bytes: int) -> None:
-        """Shrink or drop the current generation for a new one. Raises _Overflow or _Starved."""
-        room = self._room_bytes
-        if (generation := self.latest) is not None:
-            generation.shrink(room - size_bytes)
-            if generation.table_bytes + size_bytes > room:
-                self._replace(None)
-        if size_bytes > min(self._bytes_max, self._memory.attainable_bytes):
-            raise _Overflow
-        if size_bytes > room:
-            raise _Starved
-        self._unfinished_bytes = size_bytes
-        self.trim()
+def _continues(point: ReadPoint, watermark: Timestamp, applied: dict[Partition, int]) -> bool:
+    """Return True if a snapshot is at or after a saved one, in time and in every log."""
+    return (
+        point.timestamp >= watermark
+        and point.applied.keys() == applied.keys()
+        and all(point.applied[partition] >= index for partition, index in applied.items())
+    )
 
 
 def _columns_of(joined_keys: bytes) -> tuple[Array, Array]:
@@ -531,6 +645,18 @@ async def _rest(began: float) -> float:
         if loop.time() >= until:
             break
     return loop.time()
+
+
+def _resting() -> Callable[[int], Awaitable[None]]:
+    """Return a :data:`Spend` for background work, which rests after about a millisecond of it."""
+    began, done = asyncio.get_running_loop().time(), 0
+
+    async def spend(work: int) -> None:
+        nonlocal began, done
+        if (done := done + work) >= _WORK_PER_REST:
+            began, done = await _rest(began), 0
+
+    return spend
 
 
 def _versions_of(page: VersionPage) -> list[Version]:

@@ -18,6 +18,7 @@ from typing import Final, TypeVar, cast
 
 from msgspec.structs import replace
 
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.binder.review import review
@@ -150,18 +151,34 @@ class _QueryProgram:
         self._require(parameters)
         stats = await self._statistics(store)
         plan = await self._plan(stats)
-        run = ExecutionContext(store, parameters, function_context, governor, self.limits)
-        run.prepare = _prepare_dynamic
+        stream = stream and self.access == "read" and bool(columns)
+        start = partial(
+            ExecutionContext, store, parameters, function_context, governor, self.limits
+        )
+        run = start()
         if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
             run.view = await store.columns(cost, plan.properties, run.spend)
-        if run.view is not None:
-            run.view.limit_batches(run.batch_rows)
-            run.store = cast("Store", CachedStore(store, run.view))
-            plan = await self._cached_plan(store, stats)
-        stream = stream and self.access == "read" and bool(columns)
+        if (view := run.view) is not None:
+            budget = view.generation.file.budget
+            view.limit_batches(run.batch_rows)
+            run.store = cast("Store", CachedStore(store, view))
+            cached_plan = await self._cached_plan(store, stats)
+            try:
+                return await self._first_part(cached_plan, run, columns, stream=stream)
+            except CacheFailed:  # nothing has been returned or written yet
+                budget.count_fallback()
+                run = start()
+        return await self._first_part(plan, run, columns, stream=stream)
+
+    async def _first_part(
+        self, plan: Plan, run: ExecutionContext, columns: list[str], *, stream: bool
+    ) -> Table:
+        run.prepare = _prepare_dynamic
         parts = self._execute(plan, run, columns, stream=stream)
         table = await anext(parts)
         if table.has_more:
+            if run.view is not None:
+                run.view.offered_bytes = math.inf  # it is too late to turn to the store
             return replace(table, rest=parts)
         await anext(parts, None)
         return table

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import aclosing, closing, suppress
 from itertools import repeat
 from operator import add
 from typing import Final, Protocol, TypeVar, cast
@@ -18,8 +18,9 @@ from typing import Final, Protocol, TypeVar, cast
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.properties import NULL, UNCACHED
+from cluster_core.columns.properties import NULL, TEXT, UNCACHED
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms
@@ -105,7 +106,7 @@ class CachedGather(ScatterGather):
             if all(cast("ScanResult | CountResult", it).bound != "scanned" for it in tried):
                 return list(zip(nodes, tried, strict=True))
             self.scanned = before  # the trial does not use up the query's budget
-            with suppress(_Unsuitable):
+            with suppress(_Unsuitable, CacheFailed):
                 return [(self.host.node_id, cast("R", await self._from_cache(task)))]
         return await super().ask_each(tasks, kind, bytes_left)
 
@@ -121,6 +122,9 @@ class CachedGather(ScatterGather):
         view = GraphView(generation, self.point.timestamp, names, TimeSlice(_SLICE_US).spend, None)
         result: ScanResult | CountResult
         with closing(view):
+            await view.hold_vertices()
+            if task.kind != VERTEX:
+                await view.hold_edges(task.labels or None)
             scan = _ColumnScan(view, task, where, self.host.partition_count)
             if scan.stored_pairs() >= self.limits.query_scanned_max:
                 raise _Unsuitable  # the store truncates the result
@@ -219,12 +223,16 @@ class _ColumnScan:
         """Return the values of a property, and for each entity the index of its value."""
         view = self._view
         column, tags, rows = await view.gather(self._table, view.rows(self._table, numbers), name)
-        values, codes = list[Value](), np.zeros(len(rows), np.int64)
+        values, codes, found = list[Value](), np.zeros(len(rows), np.int64), column.data.take(rows)
         for tag in np.bincount(tags).nonzero()[0].tolist():
             if tag == UNCACHED:
                 raise _Unsuitable
             chosen = (tags == tag).nonzero()[0]
-            data, places = np.unique(column.data.take(rows.take(chosen)), return_inverse=True)
+            if tag == TEXT:  # few of them repeat
+                codes[chosen] = np.arange(len(values), len(values) + len(chosen))
+                values += await view.texts(column, rows.take(chosen), found.take(chosen))
+                continue
+            data, places = np.unique(found.take(chosen), return_inverse=True)
             codes[chosen] = places + len(values)
             values += [None] if tag == NULL else column.values(tag, data)
         await view.spend(len(values) + len(rows) // _ROWS_PER_US)
@@ -304,8 +312,8 @@ class _ColumnScan:
             return [(it, n) for kind, n in sizes for it in table.kinds.names[kind] or (None,)]
         if group_by in (GROUP_BY_SOURCE, GROUP_BY_TARGET):
             ends = view.generation.source if group_by == GROUP_BY_SOURCE else view.generation.target
-            ends, codes = np.unique(ends.take(numbers), return_inverse=True)
-            values = await self._cids(ends)
+            vertices, codes = np.unique(ends.take(numbers), return_inverse=True)
+            values = await self._cids(vertices)
         else:
             values, codes = await self._distinct(numbers, group_by)
         return list(zip(values, np.bincount(codes).tolist(), strict=True))
@@ -313,7 +321,8 @@ class _ColumnScan:
     async def _cids(self, numbers: Array) -> list[Value]:
         """Return the CIDs of vertices. A vertex's first row has a record, even if it is deleted."""
         cids, vertices = list[Value](), self._view.vertices
-        for some, records in self._view.payloads(vertices, numbers):
-            cids += map(cid_text, map(record_entity, vertices.ids(some), records))
-            await self._view.spend(_CID_US * len(some))
+        async with aclosing(vertices.payloads(numbers)) as runs:
+            async for some, records in runs:
+                cids += map(cid_text, map(record_entity, vertices.ids(some), records))
+                await self._view.spend(_CID_US * len(some))
         return cids

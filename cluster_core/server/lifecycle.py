@@ -13,6 +13,7 @@ import asyncio
 import logging
 import random as random_module
 from collections.abc import Awaitable, Callable, Sequence
+from functools import cached_property
 from hmac import compare_digest
 from pathlib import Path
 from typing import Final, TypeVar
@@ -20,6 +21,7 @@ from typing import Final, TypeVar
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, initial_keys
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, Endpoints
+from cluster_core.columns.folder import DiskFolder, Folder, MemoryFolder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format
 from cluster_core.common.deployment import Setting
@@ -169,6 +171,11 @@ class Lifecycle:
         must be authenticated by the keys that it knew: the new store knows none yet."""
         self._first_number = 0
         self._latest: Timestamp = 0
+
+    @cached_property
+    def column_folder(self) -> Folder:
+        """The files of the column cache; replaced in simulation."""
+        return DiskFolder(Path(self._folder) / "columns") if self._folder else MemoryFolder()
 
     async def start(self, address: str) -> None:
         """See :meth:`~cluster_core.cluster.KotobaCluster.start`."""
@@ -453,6 +460,7 @@ class Lifecycle:
             http_get=self._http_get,
             settings=self._settings,
             search_runtime=self.search_runtime,
+            column_folder=self.column_folder,
             memory=self.memory,
         )
         self._api_keys = self._node.api_keys

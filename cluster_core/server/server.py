@@ -19,6 +19,7 @@ from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
 from cluster_core.catalog.unique_backfill import UniqueBackfill
+from cluster_core.columns.folder import Folder
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock
@@ -146,6 +147,7 @@ class Server:
         http_get: HttpGet | None = None,
         settings: Callable[[], Sequence[Setting]] = tuple,
         search_runtime: SearchRuntime = SearchRuntime(),  # noqa: B008 (it is immutable)
+        column_folder: Folder,
     ) -> None:
         known = identity.known
         assert known is not None
@@ -160,13 +162,13 @@ class Server:
         self.targets = targets
         self.bus = bus
         self.supervisor = supervisor
-        founded = partition_table(initial_cluster)
-        self.tables = dict(founded)
+        self.tables = dict(founded := partition_table(initial_cluster))
         """The routing table of each group, kept current by ``placements`` and ``members``."""
         self._transport = transport
         self._http_get = http_get
         self._settings = settings
         self._search_folder, self._has_threads = search_runtime
+        self._column_folder = column_folder
         self._random = random
         self._wall = wall
         self._on_storage_error = on_storage_error
@@ -222,6 +224,7 @@ class Server:
     ) -> None:
         """Create the directory of members and their addresses."""
         assert identity.known is not None
+        self._store_id = identity.store_id
         self.member_directory = MemberDirectory(
             self.node_id,
             identity.store_id,
@@ -626,7 +629,8 @@ class Server:
     @cached_property
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
-        from cluster_core.coordinator.column_cache import ColumnCache
+        from cluster_core.columns.saved import SavedGenerations
+        from cluster_core.coordinator.column_cache import ColumnCache, History
         from cluster_core.coordinator.statements.execution.context import StatementContext
         from cluster_core.coordinator.statements.execution.statements import Statements
         from cluster_core.coordinator.statements.reads.statistics import Sampler
@@ -646,11 +650,14 @@ class Server:
             self.config.limits,
             ColumnCache(
                 self._versions,
+                self.queries,
                 self.host,
-                self._history_epoch,
+                History(self._history_epoch, lambda: self.comparison.quarantine_changes),
+                SavedGenerations(self._column_folder, self._history_owner),
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
                 self.memory,
+                self.engine.reserve_bytes,
             ),
             self.activity,
             CsvFiles(self.config.imports, self._http_get),
@@ -695,6 +702,11 @@ class Server:
     def _history_epoch(self) -> int:
         return self.mode().turn + self.comparison.quarantine_changes
 
+    def _history_owner(self) -> object:
+        """Return what changes when files derived from the store stop continuing its history."""
+        cluster = self.initial_cluster
+        return self._store_id, cluster.cluster_id, cluster.lost, self.mode().turn
+
     async def _run_searches(self) -> None:
         """Maintain the search indexes, once there are any or their saved copies are left over."""
         if self._search_folder is None or not self._search_folder.exists():
@@ -705,6 +717,8 @@ class Server:
 
     def start(self) -> None:
         """Load the local replicas, connect to the peers and start the background tasks."""
+        if not self.config.storage.column_cache_bytes_max:
+            self._column_folder.clear()
         self.tables[META_GROUP] = self.member_directory.members.meta_table()
         self._local_replicas.load()
         self.comparison.load(self.tables)
@@ -736,7 +750,7 @@ class Server:
             "housekeeping": self.housekeeping.run,
         }
         if self.config.storage.column_cache_bytes_max:
-            work["column cache"] = partial(self.statements.columns.warm_up, self.queries)
+            work["column cache"] = self.statements.columns.run
         if self.initial_cluster.lost:
             work["edge repair"] = self.edge_repair.run
         self._tasks = [self.supervisor.start(name, run) for name, run in work.items()]

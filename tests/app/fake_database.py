@@ -592,7 +592,9 @@ class FakeDatabase:
             cache_misses=10,
             cache_bytes=7_000,
             memory=self.memory.metrics(),
-            columns=ColumnCacheMetrics(size_bytes=9_000, hits=40, misses=3, builds=2),
+            columns=ColumnCacheMetrics(
+                size_bytes=9_000, hits=40, misses=3, builds=2, reopenings=1, read_bytes=70_000
+            ),
         )
 
     async def partitions(self) -> list[PartitionStatus]:

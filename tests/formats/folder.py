@@ -67,7 +67,7 @@ TIMES: Final = {
     "datetime": "1984-10-11T12:31+01:00[Europe/London]",
     "duration": "P36Y11M17DT-0.5S",
 }
-NOT_OF_THE_STORE: Final = ("LOG", "LOCK", "OPTIONS", "RESERVE")
+NOT_OF_THE_STORE: Final = ("LOG", "LOCK", "OPTIONS", "RESERVE", "columns")
 """Prefixes of files that are not archived, because they are recreated on opening."""
 
 

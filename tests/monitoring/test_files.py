@@ -66,8 +66,16 @@ async def test_queries_use_only_exported_metrics(metrics: str) -> None:
 
 async def test_the_column_cache_metrics_are_exported_and_documented(metrics: str) -> None:
     values = dict(re.findall(r"(?m)^kotoba_column_cache_(\w+) (\S+)", metrics))
-    expected = {"bytes": 9_000, "hits_total": 40, "misses_total": 3, "builds_total": 2}
-    assert {name: float(value) for name, value in values.items()} == expected | {"too_small": 0}
+    expected = {
+        "bytes": 9_000,
+        "hits_total": 40,
+        "misses_total": 3,
+        "builds_total": 2,
+        "reopenings_total": 1,
+        "read_bytes_total": 70_000,
+        "too_small": 0,
+    }
+    assert {name: float(value) for name, value in values.items()} == expected
     assert set(re.findall(r"`kotoba_column_cache_(\w+)`", PAGE.read_text())) == set(values)
 
 

@@ -129,10 +129,6 @@ class Load:
         return dict(self.post("MATCH (n) WHERE n.batch IS NOT NULL RETURN n.batch, count(*)"))
 
 
-def reserved(share):
-    return f'kotoba_memory_reserved_bytes{{share="{share}"}}'
-
-
 def fill(load):
     """Bring the search indexes and the column cache close to their limits of 512 MiB."""
     load.post("CREATE FULLTEXT INDEX pages FOR (p:Page) ON EACH [p.text]")
@@ -145,15 +141,14 @@ def fill(load):
     for batch in range(9):
         load.write(PAGES.format("Page" if batch < 6 else "Draft"), f"fill {batch}", 500, text=TEXT)
     assert load.post(TEXT_SEARCH, word=WORDS[0]) == [[1]]
-    load.until(lambda: load.metric(reserved("column_cache")) or not load.post(SCAN))
-    load.until(lambda: load.metric("kotoba_column_cache_bytes") > 400 * MIB)
+    load.until(lambda: load.stored() and load.metric("kotoba_column_cache_bytes") > 400 * MIB)
     load.until(lambda: load.metric("kotoba_search_index_bytes") > 400 * MIB)
 
 
 def storm(load):
     """Run every kind of large request at the same time, each until it has succeeded.
 
-    The writes take the graph to 590 MB, beyond the column cache.
+    The writes take the graph to 590 MB, beyond the column cache's memory.
     """
     wide, size = "x" * (90 * MIB) + "😀", "RETURN $text IS NULL"
     reads = [

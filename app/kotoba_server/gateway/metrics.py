@@ -353,9 +353,15 @@ def _column_cache_metrics(cache: ColumnCacheMetrics) -> Iterator[Metric]:
     yield _counter(
         "kotoba_column_cache_builds", "Completed builds of the column cache.", cache.builds
     )
+    yield _counter(
+        "kotoba_column_cache_reopenings", "Builds that opened the saved files.", cache.reopenings
+    )
+    yield _counter(
+        "kotoba_column_cache_read_bytes", "Read from the column cache's files.", cache.read_bytes
+    )
     yield _gauge(
         "kotoba_column_cache_too_small",
-        "1 if the graph did not fit column_cache_bytes_max at the last build; else 0.",
+        "1 if a lack of memory or disk space for the column cache slows statements; else 0.",
         cache.is_too_large,
     )
 

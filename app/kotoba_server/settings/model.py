@@ -135,8 +135,8 @@ class _ProcessSettings(BaseSettings):
     refused. The other memory settings limit parts of it. Default: physical memory or the cgroup's
     limit, whichever is less, divided by --processes."""
     column_cache_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
-    """Memory of each server for the column cache, which speeds up Cypher reads if the whole graph
-    fits. 0 turns it off. Default: a quarter of --memory-bytes-max."""
+    """Memory of each server for the column cache, which speeds up Cypher reads. What does not
+    fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
     search_index_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
     """Memory of each server for all vector and full-text indexes. Searches in an index that does
     not fit fail. Default: as for --column-cache-bytes-max."""

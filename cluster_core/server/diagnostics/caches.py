@@ -32,9 +32,10 @@ def column_cache_too_small(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="column_cache_too_small",
             severity="notice",
-            summary=f"the graph does not fit the column cache of {listed(names)}: Cypher reads "
-            "the store there, which is slower",
-            action="Restart with a larger --column-cache-bytes-max or more memory; 0 turns it off",
+            summary=f"the column cache of {listed(names)} lacks memory or disk space: statements "
+            "read its files again and again there, or the store, which is slower",
+            action="Restart with a larger --column-cache-bytes-max or more memory, or free disk "
+            "space; 0 turns the cache off",
             command="kotoba-cluster --column-cache-bytes-max=BYTES",
             nodes=names,
         )

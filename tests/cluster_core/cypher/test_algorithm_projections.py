@@ -152,18 +152,21 @@ async def test_a_weight_that_has_become_bad_is_refused(node):
 
 async def test_a_subgraph_counts_toward_the_budget_and_is_evicted(node, projected):
     cache = node.node.statements.columns
+    await rows_of(node, "MATCH (n) RETURN count(n)")
+    await cache._deriving
+    cache.latest.shrink(0)  # the records, which no algorithm reads
     await rows_of(node, "CALL algo.wcc() YIELD componentId")
     without_layout = cache.latest.size_bytes
     await rows_of(node, "CALL algo.scc() YIELD componentId")
-    assert cache.latest.table_bytes < without_layout < cache.latest.size_bytes
+    assert cache.latest.fixed_bytes < without_layout < cache.latest.size_bytes
 
-    cache._bytes_max = without_layout
+    cache._budget.bytes_max = without_layout
     for _ in range(2):
         await rows_of(node, "CALL algo.scc() YIELD componentId")
         assert cache.latest.size_bytes == without_layout
     assert len(projected) == 2
 
-    cache._bytes_max = cache.latest.table_bytes
+    cache._budget.bytes_max = 1
     await rows_of(node, "CALL algo.scc() YIELD componentId")
     gc.collect()
     assert [it() for it in projected] == [None] * 3

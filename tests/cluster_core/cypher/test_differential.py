@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from cluster_core.columns import adjacency, builder
+from cluster_core.columns import adjacency, builder, properties, view
 from cluster_core.columns.generation import Generation
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements.execution import store
@@ -31,6 +31,7 @@ from tests.cluster_core.cypher.brute_force import (
 )
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
+from tests.simulation.harness.eager_cache import shrink_files
 
 SEEDS = int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "3"))
 NODES = 9
@@ -122,6 +123,9 @@ async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch)
         monkeypatch.setattr(Generation, "shrink", lambda self, _: shrink(self, 0))
         monkeypatch.setattr(builder, "_batch_rows", lambda _: 3)
         monkeypatch.setattr(builder, "TAIL_ROWS_MIN", 40)
+        monkeypatch.setattr(view, "LIGHT_GROWTH", 1)
+        shrink_files(monkeypatch)
+        monkeypatch.setattr(properties, "DICTIONARY_SHARE", (1 << 30) // 300)
         monkeypatch.setattr(adjacency, "_FILTERED_MIN", 1)
         monkeypatch.setattr(accumulators, "RUN_ROWS_MIN", 1)
         for module in (flat, grouping):

@@ -251,6 +251,7 @@ async def test_vectors_agree_with_rows(node, seed, ran, monkeypatch):
             mode = random.choice(["cache", "cache", "cache", "short batches", "store"])
             patch.setattr(store, "CACHED_COST_MIN", math.inf if mode == "store" else 0)
             if mode == "short batches":
+                patch.setattr("cluster_core.columns.view.LIGHT_GROWTH", 1)
                 patch.setattr(
                     GraphView, "limit_batches", lambda it, _: setattr(it, "batch_rows", 9)
                 )

@@ -8,6 +8,7 @@ from random import Random
 import pytest
 import pytest_asyncio
 
+from cluster_core.columns import vector_column
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.vector_column import VectorColumn
 from cluster_core.common.config import ClusterConfig
@@ -55,9 +56,9 @@ def scored(monkeypatch):
     """The number of rows in each call of the kernel."""
     counts, scores = [], VectorColumn.scores
 
-    def counted(self, slots, vector):
-        counts.append(len(slots))
-        return scores(self, slots, vector)
+    def counted(self, rows, *rest):
+        counts.append(len(rows))
+        return scores(self, rows, *rest)
 
     monkeypatch.setattr(VectorColumn, "scores", counted)
     return counts
@@ -85,13 +86,20 @@ async def test_the_kernel_agrees_with_the_function(nodes, scored, statement, fun
     assert sum(scored) > 40
 
 
-async def test_rows_beyond_the_budget_are_scored_one_by_one(nodes, scored, monkeypatch):
+async def test_vectors_beyond_the_budget_are_read_back_without_decoding(nodes, monkeypatch):
     shrink = Generation.shrink
-    monkeypatch.setattr(Generation, "shrink", lambda it, _: shrink(it, it.table_bytes + 1_000))
-    statement = "MATCH (n:N) RETURN vector.similarity.cosine(n.v, $q) ORDER BY n.id"
-    cached, stored = [await rows_of(it, statement, q=QUERY) for it in nodes]
-    assert cached == stored
-    assert not scored
+    monkeypatch.setattr(Generation, "shrink", lambda it, _: shrink(it, 0))
+    monkeypatch.setattr(vector_column, "SLAB_FLOATS", 8 * 37)
+    statement = "MATCH ()-[r:R]->() WITH r.id AS id, vector.similarity.euclidean(r.w, $q) AS s "
+    statement += "RETURN id, s ORDER BY id"
+    for node in nodes:
+        await rows_of(node, "MATCH ()-[r:R]->() SET r.w = r.v")
+    nodes[0].node.statements.columns._discard()
+    first, stored = [await rows_of(it, statement, q=QUERY) for it in nodes]
+    decoded, fill = [], VectorColumn._fill
+    monkeypatch.setattr(VectorColumn, "_fill", lambda *it: decoded.extend(it[2]) or fill(*it))
+    assert await rows_of(nodes[0], statement, q=QUERY) == first == stored
+    assert 0 < len(decoded) < 8  # the last slab, which the tail shares
 
 
 @pytest.mark.parametrize(

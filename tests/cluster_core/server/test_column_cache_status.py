@@ -8,12 +8,13 @@ from cluster_core.common.config import ClusterConfig, StorageConfig
 from tests.cluster_core.single_node import single_node
 
 
-@pytest.mark.parametrize(("budget", "builds", "issues"), [(0, 0, 0), (100, 0, 1), (1 << 30, 1, 0)])
+@pytest.mark.parametrize(("budget", "builds", "issues"), [(0, 0, 0), (100, 1, 1), (1 << 30, 1, 0)])
 async def test_only_a_cache_that_is_too_small_is_an_issue(budget, builds, issues) -> None:
     storage = StorageConfig(column_cache_bytes_max=budget)
     async with single_node(ClusterConfig(partition_count=2, storage=storage)) as node:
         await node.execute_cypher("UNWIND range(1, 50) AS n CREATE (:Item {n: n})")
-        await node.execute_cypher("MATCH (i:Item) RETURN sum(i.n)")
+        for _ in range(2):
+            await node.execute_cypher("MATCH (i:Item) RETURN sum(i.n)")
         found = [one for one in await node.issues() if one.code == "column_cache_too_small"]
         assert ["--column-cache-bytes-max" in one.action for one in found] == [True] * issues
         assert (await node.measure()).columns.builds == builds

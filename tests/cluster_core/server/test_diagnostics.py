@@ -292,7 +292,13 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         with_report("node2", is_column_cache_too_small=True),
-        [("notice", "column_cache_too_small", "the graph does not fit the column cache of node2")],
+        [
+            (
+                "notice",
+                "column_cache_too_small",
+                "the column cache of node2 lacks memory or disk space",
+            )
+        ],
     ),
     (
         replace(WELL, indexes=[*WELL.indexes, TWINS]),

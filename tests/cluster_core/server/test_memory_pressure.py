@@ -49,17 +49,16 @@ async def test_caches_give_way_and_come_back():
         await node.execute_query(Get(cids=(found.digest,)))
         while columns.latest is None:
             assert await rows(node, total) == [[20_100]]
+        assert await rows(node, "MATCH (t:Text) RETURN sum(size(t.text))") > [[2_000_000]]
         assert used["column_cache"] > 2_000_000
         assert used["record_cache"] >= node.node.host.record_cache.size > 0
         async with pressure(node):
-            assert (columns.latest, node.node.host.record_cache.size) == (None, 0)
-            columns._paused_until = 0
+            assert (used["column_cache"], node.node.host.record_cache.size) == (0, 0)
             assert await rows(node, "MATCH (t:Text {n: 7}) RETURN t.n") == [[7]]
             assert (used["column_cache"], used["record_cache"]) == (0, 0)
             assert not node.node.column_metrics.is_too_large
-        while columns.latest is None:
-            columns._paused_until = 0
-            assert await rows(node, total) == [[20_100]]
+        assert await rows(node, total) == [[20_100]]
+        assert (used["column_cache"] > 0, node.node.column_metrics.builds) == (True, 1)
 
 
 @pytest.mark.parametrize("statement", [TEXTS, SORT])

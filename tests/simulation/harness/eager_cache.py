@@ -8,15 +8,23 @@ from typing import Final
 
 import pytest
 
-from cluster_core.columns import builder
+from cluster_core.columns import builder, external_sort, pages, table
 from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.read import version_source
 from cluster_core.coordinator.statements.execution import store
 
-__all__ = ["ANY_SAVING", "eager_cache"]
+__all__ = ["ANY_SAVING", "eager_cache", "shrink_files"]
 
 ANY_SAVING: Final = -1e30
 """Every writing statement that first reads the graph saves more than this."""
+
+
+def shrink_files(patch: pytest.MonkeyPatch) -> None:
+    """Give a graph of a few rows several chunks, blocks and sorted runs."""
+    patch.setattr(pages, "CHUNK_BITS", 2)
+    patch.setattr(external_sort, "BLOCK_BYTES", 200)
+    patch.setattr(external_sort, "RUN_BYTES", 600)
+    patch.setattr(table, "_RUN_BYTES", 200)
 
 
 @contextmanager
@@ -38,4 +46,5 @@ def eager_cache(patience_s: float = 0.05, *, for_writes: bool = False) -> Iterat
         patch.setattr(version_source, "PAGE_VERSIONS", 3)
         patch.setattr(version_source, "PAGE_BYTES", 300)
         patch.setattr(column_cache, "_CHANGES_PER_TURN", 2)
+        shrink_files(patch)
         yield

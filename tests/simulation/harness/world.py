@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.columns.folder import MemoryFolder
 from cluster_core.common.config import (
     ClusterConfig,
     MembershipConfig,
@@ -72,6 +73,8 @@ class SimNode:
         """A backup target that overrides the world's for this server."""
         self.disk = self._new_disk()
         self.volume = SimVolume(self.disk)
+        self.column_folder = MemoryFolder()
+        """The files of the column cache. They even outlive a disk, as files left behind would."""
         self.usual_offset_ms = world.random.uniform(-100, 100)
         self.clock = SimClock(world.loop, offset_ms=self.usual_offset_ms)
         self.incarnation = 0
@@ -133,6 +136,7 @@ class SimNode:
         self._cluster.lifecycle.protocols = self.protocols
         self._cluster.lifecycle.raise_format = self._raise_format
         self._cluster.lifecycle.search_runtime = SearchRuntime(self.search_folder, False)
+        self._cluster.lifecycle.column_folder = self.column_folder
         self._starting = self._process.run(self._cluster.start(self.address))
         self._starting.add_done_callback(self._note_start)
 

@@ -1,15 +1,24 @@
-"""Mutants of the column cache: completeness, visibility, invalidation, identity and read sets."""
+"""Mutants of the column cache: completeness, visibility, invalidation, read sets and files."""
 
 from __future__ import annotations
 
+import math
 from functools import partial
 from typing import Any
 
 import pytest
 
+from cluster_core.columns import compaction, generation
+from cluster_core.columns.builder import Builder
+from cluster_core.columns.data_file import DataFile
 from cluster_core.columns.generation import Generation
+from cluster_core.columns.pages import Pages
+from cluster_core.columns.properties import PropertyColumn
 from cluster_core.columns.read_log import ReadRecorder
+from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.table import Table
+from cluster_core.columns.view import GraphView
+from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState, VersionSource
@@ -18,6 +27,7 @@ from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Break, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules import column_cache as schedules
+from tests.simulation.schedules import column_files as files
 
 __all__ = ["MUTANTS"]
 
@@ -152,10 +162,9 @@ def outlives_a_divergence(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ColumnCache, "__init__", timeless)
 
 
-def outlives_a_replica(patch: pytest.MonkeyPatch) -> None:
-    """A generation is kept when a local replica is replaced, also after it has diverged."""
+def outlives_a_local_divergence(patch: pytest.MonkeyPatch) -> None:
+    """The same when the replica is a local one."""
     outlives_a_divergence(patch)
-    patch.setattr(ColumnCache, "_is_replaced", lambda *_: False)
 
 
 def knows_edges_by_id(patch: pytest.MonkeyPatch) -> None:
@@ -172,6 +181,104 @@ def knows_edges_by_id(patch: pytest.MonkeyPatch) -> None:
 def revives_an_edge(patch: pytest.MonkeyPatch) -> None:
     """An edge with the id of a deleted one becomes its next version."""
     patch.setattr(Table, "is_deleted", lambda *_: False)
+
+
+def trusts_its_files(patch: pytest.MonkeyPatch) -> None:
+    """What is read from a file of the cache is not verified."""
+    patch.setattr(DataFile, "_verified", lambda _, extent, read: read.ljust(extent.size, b"\0"))
+
+
+def evicts_the_tail(patch: pytest.MonkeyPatch) -> None:
+    """Evicting the last chunk of the base also releases the rows of the tail behind it."""
+    release = Pages._release
+
+    def to_the_end(self: Pages, rows: slice) -> None:
+        is_last = rows.stop == self._base_end
+        release(self, slice(rows.start, len(self.arrays[0])) if is_last else rows)
+
+    patch.setattr(Pages, "_release", to_the_end)
+
+
+def reads_absent_chunks(patch: pytest.MonkeyPatch) -> None:
+    """The rows of a column count as resident after their chunk has been evicted."""
+    has = Pages.has
+    patch.setattr(Pages, "has", lambda self, rows: self.arrays[0].itemsize == 1 or has(self, rows))
+
+
+def reads_files_on_the_event_loop(patch: pytest.MonkeyPatch) -> None:
+    """A traversal does not load its edges ahead, so they are read when they are first used."""
+    patch.setattr(GraphView, "hold_edges", _no_wait)
+
+
+def scans_evict_the_topology(patch: pytest.MonkeyPatch) -> None:
+    """The topology is evicted like anything else."""
+    patch.setattr(generation, "_TOPOLOGY_SHARE", 1 << 30)
+
+
+def opens_the_files_of_any_mode(patch: pytest.MonkeyPatch) -> None:
+    """Saved files are opened whatever has happened to the cluster since."""
+    reads_collected_changes(patch)  # a restore also begins a new history
+    patch.setattr(SavedGenerations, "owner", lambda _: b"")
+    patch.setattr(column_cache, "PartitionState", lambda _: PartitionState(1 << 30))
+    patch.setattr(ChangeCursor, "is_continued_by", lambda *_: True)
+
+
+def keeps_files_after_a_divergence(patch: pytest.MonkeyPatch) -> None:
+    """The files outlive a divergence, which a restarted server no longer knows of."""
+    patch.setattr(SavedGenerations, "condemn", _nothing)
+
+
+def reopens_without_replaying(patch: pytest.MonkeyPatch) -> None:
+    """A reopened generation takes every partition for quiet."""
+    patch.setattr(column_cache, "PartitionState", lambda turn: PartitionState(turn, 1 << 62))
+
+
+def saves_no_tail(patch: pytest.MonkeyPatch) -> None:
+    """The manifest has the watermark, but the file lacks the versions up to it."""
+    patch.setattr(Generation, "save_tail", _no_wait)
+
+
+def lets_the_watermark_age(patch: pytest.MonkeyPatch) -> None:
+    """A cache that no statement reads is not advanced."""
+    keep_up = ColumnCache._keep_up
+
+    async def idle(self: ColumnCache) -> None:
+        self._refreshed_at = math.inf
+        await keep_up(self)
+
+    patch.setattr(ColumnCache, "_keep_up", idle)
+
+
+def saves_codes_without_their_strings(patch: pytest.MonkeyPatch) -> None:
+    """A chunk of a column is saved, but not the dictionary entries that it uses."""
+    patch.setattr(PropertyColumn, "save_dictionary", _no_wait)
+
+
+def reopens_a_closed_dictionary(patch: pytest.MonkeyPatch) -> None:
+    """A dictionary that was closed gives codes to new strings after it is read back."""
+    load = PropertyColumn.load
+
+    async def reopened(self: PropertyColumn) -> None:
+        await load(self)
+        self.is_closed = False
+
+    patch.setattr(PropertyColumn, "load", reopened)
+
+
+def compacts_without_the_tail(patch: pytest.MonkeyPatch) -> None:
+    """A compaction copies the old base, and gives it the timestamp of the watermark."""
+    merge = compaction.merge
+
+    async def of_the_base(view: GraphView, builder: Builder) -> None:
+        view.timestamp = view.generation.floor  # type: ignore[misc]
+        await merge(view, builder)
+
+    patch.setattr(compaction, "merge", of_the_base)
+
+
+def keeps_files_on_a_full_disk(patch: pytest.MonkeyPatch) -> None:
+    """The files stay although the store needs their space."""
+    patch.setattr(SavedGenerations, "is_disk_short", _no_wait)
 
 
 def logs_no_entities(patch: pytest.MonkeyPatch) -> None:
@@ -216,6 +323,13 @@ def _seen_by(
     scenario = partial(schedules.play_cached, schedule, nodes=nodes)
     fields = {"checker": "schedule", "within": 2} | fields
     return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, **fields)
+
+
+def _of_files(broken: Break, rule: str, schedule: schedules.Schedule, nodes: int = 1) -> Mutant:
+    scenario = partial(files.play_with_files, schedule, nodes=nodes)
+    return Mutant(
+        broken=broken, area=AREA, rule=rule, scenario=scenario, checker="schedule", within=2
+    )
 
 
 MUTANTS = [
@@ -275,8 +389,8 @@ MUTANTS = [
         schedules.read_an_emptied_primary,
     ),
     _seen_by(
-        outlives_a_replica,
-        "a generation is dropped when a local replica is replaced",
+        outlives_a_local_divergence,
+        "a generation is dropped when a local replica has diverged",
         schedules.read_a_repaired_replica,
     ),
     _seen_by(
@@ -327,6 +441,75 @@ MUTANTS = [
         "the cache serves a key's owner only while the constraint is enforced",
         schedules.look_up_by_a_dropped_constraint,
         nodes=5,
+    ),
+    _of_files(
+        trusts_its_files,
+        "what is read from the cache's files is verified",
+        files.read_damaged_files,
+    ),
+    _of_files(
+        evicts_the_tail, "eviction releases no row of the tail", files.read_after_every_eviction
+    ),
+    _of_files(
+        reads_absent_chunks,
+        "an evicted chunk is read back before it is used",
+        files.read_after_every_eviction,
+    ),
+    _of_files(
+        reads_files_on_the_event_loop,
+        "the event loop does not wait for a file of the cache",
+        files.read_after_every_eviction,
+    ),
+    _of_files(
+        scans_evict_the_topology,
+        "a large scan does not evict the topology",
+        files.scan_more_than_the_budget,
+    ),
+    _of_files(
+        opens_the_files_of_any_mode,
+        "saved files are not opened in another mode",
+        files.reopen_after_a_restore,
+    ),
+    _of_files(
+        keeps_files_after_a_divergence,
+        "a divergence deletes the files of the cache",
+        files.reopen_after_a_divergence,
+        nodes=3,
+    ),
+    _of_files(
+        reopens_without_replaying,
+        "a reopened generation replays the change log of every partition",
+        files.reopen_after_writes,
+    ),
+    _of_files(
+        saves_no_tail,
+        "the saved tail has all versions up to the saved watermark",
+        files.reopen_after_writes,
+    ),
+    _of_files(
+        lets_the_watermark_age,
+        "the saved watermark stays within the change log",
+        files.reopen_after_a_quiet_time,
+    ),
+    _of_files(
+        saves_codes_without_their_strings,
+        "a saved code means the same string for the whole generation",
+        files.compare_saved_strings,
+    ),
+    _of_files(
+        reopens_a_closed_dictionary,
+        "equal strings in the base and in the tail are equal",
+        files.compare_saved_strings,
+    ),
+    _of_files(
+        compacts_without_the_tail,
+        "a compacted base has all versions up to its timestamp",
+        files.read_across_compactions,
+    ),
+    _of_files(
+        keeps_files_on_a_full_disk,
+        "the files of the cache yield to the disk reserve",
+        files.fill_the_disk,
     ),
     Mutant(
         broken=caches_no_deleted_edges,

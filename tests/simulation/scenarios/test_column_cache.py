@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.columns import generation
+from cluster_core.columns import budget, generation
 from cluster_core.columns.view import GraphView
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import group_of
@@ -273,36 +273,43 @@ def test_a_cache_of_the_empty_cluster_gives_way_to_a_restored_graph(nodes):
     play_cached(scenario, 0, nodes=nodes)
 
 
-def test_a_growing_graph_stays_within_the_budget_and_is_then_read_from_the_store():
+def test_a_graph_that_outgrows_the_budget_is_still_read_from_the_cache(monkeypatch):
+    monkeypatch.setattr(column_cache, "TAIL_BYTES_MIN", 0)
+
     async def scenario(world):
         await settle(world)
         node = world.nodes[0]
-        for n in range(40):
-            await execute(node, CreateNode((), {"n": n}))
-            assert await stored_or_cached(node) == list(range(n + 1))
-            latest = node.cluster.node.statements.columns.latest
-            assert latest is None or latest.table_bytes <= 3_100  # with the two null rows
-        assert metrics_of(node).hits > 10
+        for n in range(100):
+            await execute(node, CreateNode((), {"n": n, "text": "x" * 50}))
+            assert await cached(node) == list(range(n + 1))
+            await asyncio.sleep(0.01)
+            assert metrics_of(node).size_bytes <= 3_000
+        assert node.cluster.node.statements.columns.latest.saved.base.size_bytes > 4 * 3_000
         assert metrics_of(node).is_too_large
+        await asyncio.sleep(budget.SHORTAGE_S + 2)
+        assert not metrics_of(node).is_too_large
 
+    monkeypatch.setattr(budget, "SHORTAGE_S", 3)
     play_cached(scenario, 0, nodes=1, config=with_budget(3_000))
 
 
-def test_no_generation_is_built_while_running_statements_hold_old_ones_beyond_the_budget():
+def test_replaced_generations_count_while_statements_read_them():
     async def scenario(world):
         await populated(world)
-        node, views = world.nodes[0], []
+        node = world.nodes[0]
+        await cached(node)
         columns = node.cluster.node.statements.columns
-        while metrics_of(node).size_bytes <= 1_000:
-            await cached(node)
-            views.append(GraphView(columns.latest, columns.latest.floor, (), None, None))
-            columns._replace(None)
-        assert await stored_or_cached(node) == [0] * 4
-        assert metrics_of(node).builds == len(views)
-        views[0].close()
-        assert await cached(node) == [0] * 4
+        view = GraphView(columns.latest, columns.latest.floor, (), None, None)
+        await view.hold_vertices()
+        columns._discard()
+        await cached(node)
+        columns._budget.trim()
+        assert metrics_of(node).size_bytes > columns.latest.size_bytes
+        view.close()
+        columns._budget.trim()
+        assert metrics_of(node).size_bytes == columns.latest.size_bytes
 
-    play_cached(scenario, 0, nodes=1, config=with_budget(1_000))
+    play_cached(scenario, 0, nodes=1)
 
 
 def test_property_names_do_not_accumulate(monkeypatch):

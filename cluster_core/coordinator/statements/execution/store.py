@@ -18,6 +18,7 @@ from typing import Final
 from msgspec.structs import asdict
 
 from cluster_core.columns.arrays import Spend
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
@@ -86,6 +87,10 @@ speculatively, and searches in all partitions where lookups by key might have in
 """
 COST_S: Final = 3e-6
 """The time that a unit of the optimizer's cost takes on the store, in a typical scan or join."""
+COST_BYTES: Final = 3_000
+"""What the cache reads from its files in that time."""
+OFFERED_BYTES_MIN: Final = 4 << 20
+"""Even the shortest statement reads back an evicted structure of this size."""
 PATIENCE_S_MIN: Final = 0.05
 """A statement waits for the cache as long as it would take without it, and at least until an
 advance has run this long. On a busy server that is normal, and the store would be no faster. An
@@ -216,8 +221,17 @@ class SnapshotStore:
         patience_s = min(max(cost * COST_S, least_s), left_ms(reader.deadline) / 2_000)
         if (generation := await cache.at(point, patience_s)) is None:
             return None
-        log = reader.read_log()
-        reader.read_through(view := GraphView(generation, point.timestamp, names, spend, log))
+        view = GraphView(generation, point.timestamp, names, spend, reader.read_log())
+        view.offered_bytes = max(cost * COST_BYTES, OFFERED_BYTES_MIN)
+        try:
+            await view.hold_vertices()
+        except BaseException as error:
+            view.close()
+            if not isinstance(error, CacheFailed):
+                raise
+            generation.file.budget.count_fallback()
+            return None
+        reader.read_through(view)
         return view
 
     def intern(self, value: Datum) -> Datum:

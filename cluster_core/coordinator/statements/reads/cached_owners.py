@@ -74,8 +74,9 @@ def _candidate(
     if not isinstance(built, ValueIndex) or not (row := built.last_row(value)):
         return None
     rows = table.rows_at(table.numbers_of(np.array([row])), point.timestamp)
-    written, (record,) = int(table.begin[rows[0]]), table.payloads(rows)
-    if not record or written > point.timestamp:
+    if not (record := table.resident_payload(int(rows[0]))) or not table.topology.has(rows):
+        return None
+    if (written := int(table.written.take(rows)[0])) > point.timestamp:
         return None
     return Stored(as_ids(table.id.take(rows))[0], written, record)
 

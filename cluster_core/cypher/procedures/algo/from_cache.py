@@ -137,6 +137,7 @@ async def _changes_edges(
     table, generation = view.edges, view.generation
     numbers = table.first.take(rows)
     is_selected = _kinds_with_any(table, selection.types).take(table.kind.take(numbers))
+    await table.topology.fetch(numbers)
     for ends in (generation.source, generation.target):
         is_selected &= projection.indexes.take(ends.take(numbers), mode="clip") >= 0
     rows = rows[is_selected]
@@ -146,8 +147,9 @@ async def _changes_edges(
     if selection.weight is None:
         return False
     column, before, _ = await view.gather(table, previous, selection.weight)
+    data = column.data.take(previous)
     _, after, _ = await view.gather(table, rows, selection.weight)
-    return bool(((before != after) | (column.data.take(previous) != column.data.take(rows))).any())
+    return bool(((before != after) | (data != column.data.take(rows))).any())
 
 
 # Reading.
@@ -157,6 +159,7 @@ async def _project(builder: SubgraphBuilder, view: GraphView) -> _Projection:
     call, selection, generation = builder.call, builder.selection, view.generation
     indexes = await _cached_nodes(builder, view)
     for types in searches(selection.types):
+        await view.hold_edges(types or None)
         for found in view.scan(view.edges, types, repeat(VECTOR_ROWS)):
             edges = found
             sources = indexes.take(generation.source.take(edges))
@@ -168,7 +171,10 @@ async def _project(builder: SubgraphBuilder, view: GraphView) -> _Projection:
             if selection.weight is not None:
                 columns["weights"] = await _cached_weights(selection, view, edges)
             if selection.with_relationships:
-                columns |= {"words": view.edges.id[edges], "types": view.edges.kind[edges]}
+                columns |= {
+                    "words": view.edges.id.take(edges),
+                    "types": view.edges.kind.take(edges),
+                }
             builder.add_edges(**columns)
             await call.spend(len(found) // _ARRAY_ITEMS_PER_WORK)
         await call.spend(len(view.edges.kinds.names))

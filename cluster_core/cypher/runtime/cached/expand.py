@@ -84,7 +84,8 @@ class HopStage(BatchStage):
                     rows.set(slot, Nodes(numbers, view))
                     await self.run.spend(len(rows))
                 rows = rows if numbers.all() else rows.take(numbers.nonzero()[0])
-        traversal = await Traversal.of(view, way.direction, way.types)
+        with_edges = way.slot is not None or bool(way.others or way.each)
+        traversal = await Traversal.of(view, way.direction, way.types, with_edges=with_edges)
         return rows, self.numbers(rows, way.near), traversal
 
     def numbers(self, rows: ColumnBatch, slot: int) -> Array:

@@ -61,8 +61,8 @@ def _equal_to(
         keys = np.array([it if type(it) in _NUMBERS else np.nan for it in values], np.float64)
         yield from view.lookup([it.numbers for it in parts], keys, keys, sizes)
     if str in kinds:
-        codes = index.column.codes
-        keys = np.array([codes.get(it, -1) if type(it) is str else -1 for it in values])
+        key_of = index.column.key_of
+        keys = np.array([key_of(it) if type(it) is str else -1 for it in values])
         yield from view.lookup([it.strings for it in parts], keys, keys, sizes)
 
 
@@ -91,7 +91,7 @@ def _keys_of(comparison: Comparison) -> list[Datum] | None:
 
 
 def _are_exact(keys: list[Datum]) -> bool:
-    """Return True if a value index lists only the nodes that have one of these values."""
+    """Return True if no other number has the same key as one of these values."""
     return all(type(it) is not float or abs(it) < _EXACT_FLOAT_MAX for it in keys)
 
 
@@ -149,13 +149,25 @@ class CachedScan(BatchStage):
             self.run.graph.reads.search(search.of == "nodes", search.labels, where, values)
             columns = part.columnar()
             if self.exact is not None:
-                is_exact &= len(comparisons) == 1 and lookup is not None and _are_exact(lookup[1])
+                is_exact = (
+                    is_exact and len(comparisons) == 1 and await self._is_exact(search, lookup)
+                )
                 columns.set(self.exact, Scalar(is_exact, len(columns)))
             found = partial(self.found, search=search, comparisons=comparisons, lookup=lookup)
             outputs = in_input_order(self.run, columns, self.order_tag, found)
             async with aclosing(outputs):
                 async for output in outputs:
                     yield output
+
+    async def _is_exact(self, search: Search, lookup: _Lookup | None) -> bool:
+        """Return True if the value index lists only the nodes that have one of the keys."""
+        if lookup is None or not _are_exact(lookup[1]):
+            return False
+        name, keys = lookup
+        if not (texts := [it for it in keys if type(it) is str]):
+            return True
+        column = (await self.run.graph.index(search.labels, name)).column
+        return all(text in column.codes for text in texts)  # others may be found by a hash
 
     def _lookup(self, comparisons: list[Comparison]) -> _Lookup | None:
         """Choose the comparison to look up, preferably one that has a declared index."""
@@ -213,6 +225,8 @@ class CachedScan(BatchStage):
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
                 if _RANGE_SHARE * count <= sum(len(it.keys) for it in parts):
                     return (numbers for _, numbers in view.lookup(parts, low, high, self.sizes))
+        if search.of != "nodes":
+            await view.hold_edges(search.labels or None)
         return view.scan(_table(view, search.of), search.labels, self.sizes)
 
     def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:

@@ -66,13 +66,12 @@ class CachedStore:
                         )
 
     async def load(self, elements: Iterable[Element]) -> None:
-        view, table = self._view, self._view.vertices
+        view = self._view
         unloaded = [it for it in elements if it.properties is None]
         for nodes in batched([it for it in unloaded if type(it) is Node], _RECORDS_AT_A_TIME):
             numbers = view.generation.numbers_of(it.id for it in nodes)
-            size = table.length.take(view.rows(table, numbers)).sum()
-            if size <= _LOADED_BYTES_MAX and view.exist(table, numbers).all():
-                for node, record in zip(nodes, view.records(numbers), strict=True):
+            if (records := await view.records(numbers, _LOADED_BYTES_MAX)) is not None:
+                for node, record in zip(nodes, records, strict=True):
                     node.read(record)
                 await view.spend(_RECORD_WORK * len(nodes))
         if rest := [it for it in unloaded if it.properties is None]:

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
+from contextlib import aclosing
 from dataclasses import dataclass
-from functools import partial
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.similarity import Similarity
-from cluster_core.columns.vector_column import INVALID, MISSING, UNREAD, VectorColumn
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator
 from cluster_core.cypher.runtime.vectors import Entities, Numbers, Vector
+from cluster_core.graph.model.values import Value
 
 __all__ = ["Argument", "VectorSimilarity"]
 
 _FIRST: Final = np.zeros(1, np.int64)
-_FLOATS_AT_A_TIME: Final = 1 << 22
+_STEP_WORK: Final = 30
 _FLOATS_PER_WORK: Final = 4_000
 _CONVERSION_WORK: Final = 10
 _CONVERTED_PER_WORK: Final = 40
@@ -72,24 +72,24 @@ class VectorSimilarity(BatchEvaluator):
     async def _scores(
         self, run: ExecutionContext, entities: Entities, name: str, query: Array
     ) -> Numbers | None:
-        """Return None if a value is invalid, or if the cache has no room for the vectors."""
-        table, rows, generation = entities.table, entities.rows(), entities.view.generation
-        make = partial(VectorColumn, table.capacity, self.similarity, len(query))
-        column = generation.derived_now((table, name, self.similarity.name, len(query)), make)
-        if len(unread := rows[column.entries.take(rows) == UNREAD]):
-            unread = np.unique(unread)
-            if column.size_bytes + query.nbytes * len(unread) > generation.derived_bytes_max:
-                return None
-            async for some, decoded in entities.view.decoded(table, unread):
-                column.fill(some, [it.get(name) for it in decoded])
-                await run.spend(len(some) * (_CONVERSION_WORK + len(query) // _CONVERTED_PER_WORK))
-        entries = column.entries.take(rows)
-        if entries.min() == INVALID:
+        """Return None if a value is invalid."""
+        table, view = entities.table, entities.view
+
+        async def decode(rows: Array) -> list[Value]:
+            values: list[Value] = []
+            async with aclosing(view.properties(table, rows)) as runs:
+                async for some, decoded in runs:
+                    values += [properties.get(name) for properties in decoded]
+                    await run.spend(
+                        len(some) * (_CONVERSION_WORK + len(query) // _CONVERTED_PER_WORK)
+                    )
+            return values
+
+        async def spend(floats: int) -> None:
+            await run.spend(_STEP_WORK + floats // _FLOATS_PER_WORK + floats // len(query) // 50)
+
+        column = view.generation.vector_column(table, name, self.similarity, len(query))
+        if (found := await column.scores(entities.rows(), query, decode, spend)) is None:
             return None
-        scores, nulls = np.zeros(len(rows)), entries == MISSING
-        present, step = (~nulls).nonzero()[0], 1 + _FLOATS_AT_A_TIME // len(query)
-        for begin in range(0, len(present), step):
-            places = present[begin : begin + step]
-            scores[places] = column.scores(entries.take(places), query)
-            await run.spend(len(places) * len(query) // _FLOATS_PER_WORK + len(places) // 50)
-        return Numbers(scores, nulls if len(present) < len(rows) else None)
+        scores, nulls = found
+        return Numbers(scores, nulls if nulls.any() else None)

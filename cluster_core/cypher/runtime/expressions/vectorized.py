@@ -16,6 +16,11 @@ from cluster_core.columns.view import Gathered
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext
+from cluster_core.cypher.runtime.expressions.cached_texts import (
+    TEXT_OBJECT_BYTES,
+    cached_texts,
+    reserve_texts,
+)
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator, Plain
 from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied
 from cluster_core.cypher.runtime.expressions.kernels.limits import admitted
@@ -29,6 +34,7 @@ from cluster_core.cypher.runtime.vectors import (
     Scalar,
     Strings,
     Vector,
+    arrow,
     concatenated,
     narrowed,
     scattered,
@@ -158,13 +164,15 @@ class PropertyRead(Operation):
             name = self.name
             return typed_values([it.properties.get(name) for it in elements])
         gathered = await subject.view.gather(subject.table, subject.rows(), self.name)
-        typed = _typed(gathered)
+        if (typed := _typed(gathered)) is None and len(subject) >= arrow.ROWS_MIN:
+            typed = await cached_texts(run, gathered)
         return await self._mixed(run, subject, gathered) if typed is None else typed
 
     async def _mixed(self, run: ExecutionContext, subject: Entities, gathered: Gathered) -> Objects:
         column, tags, rows = gathered
+        data = column.data.take(rows)
         if (tags == properties.OBJECT).all():
-            return Objects(column.values(properties.OBJECT, column.data.take(rows)))
+            return Objects(column.values(properties.OBJECT, data))
         values: list[Datum] = [None] * len(rows)
         for tag in np.bincount(tags).nonzero()[0].tolist():
             chosen = (tags == tag).nonzero()[0]
@@ -177,8 +185,11 @@ class PropertyRead(Operation):
                         found += (some := [it[self.name] for it in decoded])
                         run.take(passing=sum(map(weight, some)))
                         run.require_short(len(rows), passing)
+            elif tag == properties.TEXT:
+                reserve_texts(run, data.take(chosen), len(rows), TEXT_OBJECT_BYTES)
+                found += await subject.view.texts(column, rows.take(chosen), data.take(chosen))
             elif tag != properties.NULL:
-                found = column.values(tag, column.data.take(rows.take(chosen)))
+                found = column.values(tag, data.take(chosen))
             for index, value in zip(chosen.tolist(), found, strict=False):
                 values[index] = value
             await run.spend(len(chosen) // _STRINGS_PER_WORK)

@@ -76,7 +76,8 @@ class Relationships(Entities):
 
     def types(self) -> list[Datum]:
         names = self.table.kinds.names
-        return [names[kind][0] if kind else None for kind in self.table.kind[self.codes].tolist()]
+        kinds = self.table.kind.take(self.codes).tolist()
+        return [names[kind][0] if kind else None for kind in kinds]
 
     def values(self) -> list[Datum]:
         sources, targets = self.ends(sources=True).values(), self.ends(sources=False).values()

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.columns import builder, generation
+from cluster_core.columns import builder, generation, pages
 from cluster_core.columns.generation import INDEX_MISSES
 from cluster_core.columns.properties import UNDECODED
 from cluster_core.columns.view import GraphView
@@ -81,33 +81,33 @@ async def test_a_property_that_is_often_decoded_is_finished_in_the_background(
     cache = cache_of(node)
     assert cache.latest.wanted == []
     await read(2)
-    if not has_room:
-        cache._bytes_max = cache.latest.size_bytes
+    cache.latest.file.is_full = not has_room
     await read(2)
     await cache._deriving
     table = cache.latest.vertices
     kind = table.kinds.codes["Part",]
-    tags = cache.latest._derived[table, "m"].tags[slice(*table.bounds[kind : kind + 2])]
+    tags = cache.latest._derived[table, "m"].tags.between(*table.base_range(kind))
     assert (tags == UNDECODED).sum() == undecoded
     await node.execute_cypher("MATCH (:Item {n: 9})-->(p) SET p.m = 2 * p.m")
     total = await node.execute_cypher("MATCH (p:Part) RETURN sum(p.m)")
     assert total.rows == [[55 * (sum(range(33)) + 9)]]
 
 
-async def test_background_decoding_stops_when_its_column_is_evicted(node) -> None:
+async def test_background_decoding_goes_on_while_its_chunks_are_evicted(node, monkeypatch) -> None:
+    monkeypatch.setattr(pages, "CHUNK_BITS", 7)
     await node.execute_cypher("UNWIND range(1, 1200) AS n CREATE (:Item {n: n, m: n})")
     await node.execute_cypher(SUM)
-    cached = cache_of(node).latest
+    cached, sizes = cache_of(node).latest, []
 
     async def evict(work):
         cached.shrink(0)
-        cached.shrink(1 << 30)
+        sizes.append(view._columns[table, "m"].size_bytes)
 
     table = cached.vertices
     view = GraphView(cached, cached.watermark, (), evict, None)
     await view.decode_kind(table, table.kinds.codes["Item",], "m")
-    tags = view._columns[table, "m"].tags[1 : table.base_end]
-    assert 0 < (tags != UNDECODED).sum() <= 500
+    assert max(sizes) <= 9 << 7
+    assert view._columns[table, "m"].data.between(1, table.base_end).sum() == 600 * 1201
 
 
 async def test_a_statement_does_not_wait_for_a_build_that_ends_too_late(node, monkeypatch) -> None:

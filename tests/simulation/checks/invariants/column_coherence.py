@@ -13,8 +13,10 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY
+from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.generation import Generation
+from cluster_core.columns.table import Table
 from cluster_core.columns.traversal import Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp, group_of, partition_of
@@ -65,7 +67,10 @@ class ColumnCoherence:
         self._next = now + _INTERVAL_S
         self._samples += self._new_samples(now + _PATIENCE_S)
         for sample in self._samples:
-            self._compare(sample, replicas)
+            try:
+                self._compare(sample, replicas)
+            except CacheFailed:  # a statement would read the store
+                sample.turns.clear()
         self._samples = [one for one in self._samples if one.turns and one.until > now]
 
     def _new_samples(self, until: float) -> Iterator[_Sample]:
@@ -145,12 +150,12 @@ def _cached(sample: _Sample) -> Iterator[_Fact]:
         rows = view.rows(edges, numbers)
         ends = (vertices.ids(it.take(numbers)) for it in (generation.source, generation.target))
         kinds = [edges.kinds.names[it] for it in edges.kind.take(rows)]
-        yield from zip(*ends, edges.ids(numbers), kinds, edges.payloads(rows), strict=True)
+        yield from zip(*ends, edges.ids(numbers), kinds, _payloads(edges, rows), strict=True)
     numbers = np.concatenate([EMPTY, *view.scan(vertices, (), view.sizes())])
     ids, rows = vertices.ids(numbers), view.rows(vertices, numbers)
     kinds = [vertices.kinds.names[it] for it in vertices.kind.take(rows)]
-    written = vertices.begin.take(rows).tolist()
-    yield from zip(ids, kinds, written, vertices.payloads(rows), strict=True)
+    written = vertices.written.take(rows).tolist()
+    yield from zip(ids, kinds, written, _payloads(vertices, rows), strict=True)
     for table, direction in ((keys.OUT, "out"), (keys.IN, "in")):
         for (label,) in edges.kinds.names[1:]:
             traversal = _at_once(Traversal.of(view, direction, (label,)))
@@ -160,6 +165,13 @@ def _cached(sample: _Sample) -> Iterator[_Fact]:
                 )
                 yield from ((ids[owner], table, label, far, edge) for owner, far, edge in found)
     view.close()
+
+
+def _payloads(table: Table, rows: Array) -> list[bytes]:
+    async def read() -> list[bytes]:
+        return [payload async for _, some in table.payloads(rows) for payload in some]
+
+    return _at_once(read())
 
 
 async def _spend_nothing(_: int) -> None:

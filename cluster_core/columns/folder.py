@@ -1,0 +1,224 @@
+"""Port to the files of the column cache: a folder on disk, or one in memory.
+
+A folder has data files, and one manifest that is replaced as a whole. Its plain methods and those
+of its files block, and raise OSError. :meth:`Folder.reading` and :meth:`Folder.writing` run them
+off the event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import weakref
+from _thread import start_new_thread
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, Protocol, TypeVar
+
+from cluster_core.storage.reserve import free_bytes
+from cluster_core.storage.sidecar import read_sidecar, write_sidecar
+
+__all__ = ["DiskFolder", "File", "Folder", "MemoryFolder"]
+
+T = TypeVar("T")
+
+_MANIFEST: Final = "manifest"
+_READERS: Final = 4
+_UNSYNCED_BYTES_MAX: Final = 32 << 20
+"""More dirty pages would delay the syncs of the Raft log, which is on the same disk."""
+
+
+class File(Protocol):
+    """An open file. It stays usable when its name is removed, and is closed when it is dropped."""
+
+    def read(self, offset: int, size: int) -> bytes:
+        """Return fewer bytes if the file ends early."""
+
+    def write(self, offset: int, data: bytes) -> None: ...
+
+    def sync(self) -> None: ...
+
+
+class Folder(ABC):
+    @abstractmethod
+    async def reading(self, work: Callable[[], T]) -> T: ...
+
+    @abstractmethod
+    async def writing(self, work: Callable[[], T]) -> T:
+        """Calls run one at a time and in order, even if their callers are cancelled."""
+
+    @abstractmethod
+    def create(self, name: str) -> File:
+        """Return a new, empty file. One that had the name before is not changed."""
+
+    @abstractmethod
+    def open(self, name: str) -> File: ...
+
+    @abstractmethod
+    def manifest(self) -> bytes | None:
+        """Return None if it is missing or damaged."""
+
+    @abstractmethod
+    def publish(self, manifest: bytes, files: Collection[str]) -> None:
+        """Replace the manifest, and remove all data files but ``files``."""
+
+    @abstractmethod
+    def remove(self, name: str) -> None:
+        """Remove a data file, if it exists."""
+
+    @abstractmethod
+    def clear(self, *, but: Collection[str] = ()) -> None:
+        """Remove the manifest and all data files but some."""
+
+    @abstractmethod
+    def free_bytes(self) -> int: ...
+
+    @abstractmethod
+    async def close(self) -> None:
+        """Wait for running writes, so that the folder can be opened again."""
+
+
+class _DiskFile:
+    def __init__(self, path: Path, flags: int) -> None:
+        self._descriptor = os.open(path, os.O_RDWR | os.O_NOFOLLOW | flags, 0o600)
+        self._unsynced_bytes = 0
+        weakref.finalize(self, _close, self._descriptor)
+
+    def read(self, offset: int, size: int) -> bytes:
+        return os.pread(self._descriptor, size, offset)
+
+    def write(self, offset: int, data: bytes) -> None:
+        done = 0
+        while done < len(data):
+            done += os.pwrite(self._descriptor, memoryview(data)[done:], offset + done)
+        self._unsynced_bytes += done
+        if self._unsynced_bytes > _UNSYNCED_BYTES_MAX:
+            self.sync()
+
+    def sync(self) -> None:
+        if self._unsynced_bytes:
+            self._unsynced_bytes = 0
+            os.fsync(self._descriptor)
+
+
+def _close(descriptor: int) -> None:
+    """Close a file in a thread, because that frees its blocks if it has been removed.
+
+    The garbage collector may call this anywhere, so it must not take the locks of an executor.
+    """
+    try:
+        start_new_thread(os.close, (descriptor,))
+    except RuntimeError:  # the interpreter is shutting down
+        os.close(descriptor)
+
+
+class DiskFolder(Folder):
+    """The folder ``path``, which exists only while it has files."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._readers = ThreadPoolExecutor(_READERS, "column reads")
+        self._writer = ThreadPoolExecutor(1, "column writes")
+
+    async def reading(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._readers, work)
+
+    async def writing(self, work: Callable[[], T]) -> T:
+        return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._writer, work))
+
+    def create(self, name: str) -> File:
+        self._path.mkdir(0o700, exist_ok=True)
+        self.remove(name)
+        return _DiskFile(self._path / name, os.O_CREAT | os.O_EXCL)
+
+    def open(self, name: str) -> File:
+        return _DiskFile(self._path / name, 0)
+
+    def manifest(self) -> bytes | None:
+        return read_sidecar(self._path / _MANIFEST, bytes)
+
+    def publish(self, manifest: bytes, files: Collection[str]) -> None:
+        if not write_sidecar(self._path / _MANIFEST, manifest):
+            raise OSError("the manifest cannot be written")
+        for name in set(os.listdir(self._path)) - {_MANIFEST, *files}:
+            self.remove(name)
+
+    def remove(self, name: str) -> None:
+        with suppress(OSError):
+            (self._path / name).unlink()
+
+    def clear(self, *, but: Collection[str] = ()) -> None:
+        with suppress(OSError):
+            for name in [_MANIFEST, *os.listdir(self._path)]:
+                if name not in but:
+                    self.remove(name)
+            self._path.rmdir()
+
+    def free_bytes(self) -> int:
+        return free_bytes(str(self._path.parent))
+
+    async def close(self) -> None:
+        await self.writing(lambda: None)
+
+
+class MemoryFile:
+    def __init__(self, content: bytes | bytearray = b"") -> None:
+        self.content = bytearray(content)
+
+    def read(self, offset: int, size: int) -> bytes:
+        return bytes(self.content[offset : offset + size])
+
+    def write(self, offset: int, data: bytes) -> None:
+        self.content += bytes(max(offset - len(self.content), 0))
+        self.content[offset : offset + len(data)] = data
+
+    def sync(self) -> None:
+        """Memory has no cache to flush."""
+
+
+class MemoryFolder(Folder):
+    """The folder of a server without a data folder, and of the simulator. It needs no threads."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, MemoryFile] = {}
+        self.published: bytes | None = None
+        self.capacity_bytes = 1 << 62
+
+    async def reading(self, work: Callable[[], T]) -> T:
+        return work()
+
+    async def writing(self, work: Callable[[], T]) -> T:
+        return work()
+
+    def create(self, name: str) -> File:
+        file = self.files[name] = MemoryFile()
+        return file
+
+    def open(self, name: str) -> File:
+        if name not in self.files:
+            raise FileNotFoundError(name)
+        file = self.files[name] = MemoryFile(self.files[name].content)  # as in a new process
+        return file
+
+    def manifest(self) -> bytes | None:
+        return self.published
+
+    def publish(self, manifest: bytes, files: Collection[str]) -> None:
+        self.published = manifest
+        self.files = {name: file for name, file in self.files.items() if name in files}
+
+    def remove(self, name: str) -> None:
+        self.files.pop(name, None)
+
+    def clear(self, *, but: Collection[str] = ()) -> None:
+        self.published = None
+        self.files = {name: file for name, file in self.files.items() if name in but}
+
+    def free_bytes(self) -> int:
+        return self.capacity_bytes - sum(len(file.content) for file in self.files.values())
+
+    async def close(self) -> None:
+        """No write outlasts its call."""
