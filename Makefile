@@ -51,7 +51,7 @@ help:
 	@echo "make sim-ci           simulate the regression seeds, and six fixed ones"
 	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
-	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting"
+	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened"
 	@echo "make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
@@ -169,7 +169,7 @@ else
 endif
 
 tck-all: $(READY)
-	@for cache in on off evicting; do $(MAKE) --no-print-directory tck CACHE=$$cache || exit; done
+	@for cache in on off evicting reopened; do $(MAKE) --no-print-directory tck CACHE=$$cache || exit; done
 
 manual: $(READY)
 	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'

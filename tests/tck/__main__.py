@@ -19,11 +19,15 @@ from pathlib import Path
 from typing import Final
 from unittest.mock import patch
 
+from pytest import MonkeyPatch  # noqa: PT013
+
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, StorageConfig
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher import engine
 from cluster_core.search.workers import SearchRuntime
 from tests.simulation.harness.clock import SimClock
+from tests.simulation.harness.eager_cache import shrink_files
 from tests.simulation.harness.loop import SimLoop
 from tests.tck.scenarios import Scenario, scenarios_in
 from tests.tck.trial import Trial
@@ -31,8 +35,8 @@ from tests.tck.trial import Trial
 __all__ = ["main"]
 
 FAILING: Final = Path(__file__).with_name("failing.txt")
-CACHE_BYTES: Final = {"on": 1 << 30, "off": 0, "evicting": 1_500}
-"""The last holds the tables of a small graph, and little that is derived from them."""
+CACHE_BYTES: Final = {"on": 1 << 30, "off": 0, "evicting": 300, "reopened": 1 << 30}
+"""The third holds a few rows."""
 
 
 async def _started(config: ClusterConfig) -> KotobaCluster:
@@ -45,13 +49,13 @@ async def _started(config: ClusterConfig) -> KotobaCluster:
 
 
 async def _failures(
-    folder: Path, scenarios: list[Scenario], config: ClusterConfig
+    folder: Path, scenarios: list[Scenario], config: ClusterConfig, *, reopens: bool
 ) -> dict[str, str]:
     """Run the scenarios and return the reason for each failure, by name."""
     failures = {}
     node = await _started(config)
     for scenario in scenarios:
-        trial = Trial(node, folder)
+        trial = Trial(node, folder, reopens=reopens)
         try:
             await trial.run(scenario)
         except Exception as error:
@@ -86,8 +90,13 @@ def main(arguments: list[str]) -> int:
     if not scenarios:
         parser.error(f"there is no such scenario in {asked.folder / 'features'}")
     no_thread = patch.object(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
-    with no_thread, asyncio.Runner(loop_factory=SimLoop) as runner:
-        failures = runner.run(_failures(asked.folder, scenarios, config))
+    with no_thread, MonkeyPatch.context() as small, asyncio.Runner(loop_factory=SimLoop) as runner:
+        if asked.cache in ("evicting", "reopened"):
+            shrink_files(small)
+            small.setattr(store, "CACHED_COST_MIN", 0)
+            small.setattr(store, "TRACKED_COST_MIN", 0)
+        reopens = asked.cache == "reopened"
+        failures = runner.run(_failures(asked.folder, scenarios, config, reopens=reopens))
     known = {line.partition("#")[0].strip() for line in FAILING.read_text().splitlines()}
     surprises = [one for one in scenarios if (one.name in failures) != (one.name in known)]
     for one in surprises:

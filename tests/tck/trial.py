@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Hashable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,9 +30,13 @@ _RAISED: Final = re.compile(r"an? (\w+) should be raised at (.+): (\S+)")
 
 
 class Trial:
-    """One run of a scenario. ``node`` must have an empty graph; ``folder`` holds the TCK."""
+    """One run of a scenario. ``node`` must have an empty graph; ``folder`` holds the TCK.
 
-    def __init__(self, node: KotobaCluster, folder: Path) -> None:
+    With ``reopens``, the column cache is opened from its files for the query.
+    """
+
+    def __init__(self, node: KotobaCluster, folder: Path, *, reopens: bool = False) -> None:
+        self._reopens = reopens
         self._node = node
         self._folder = folder
         self._parameters: dict[str, Any] = {}
@@ -69,6 +73,8 @@ class Trial:
 
     async def _execute(self, statement: str) -> None:
         before = await self._contents()
+        if self._reopens and before["nodes"]:
+            await self._close_cache(statement)
         try:
             self._outcome = await self._node.execute_cypher(statement, self._parameters)
         except KotobaError as error:
@@ -78,6 +84,16 @@ class Trial:
         for kind in _KINDS:
             self._effects[f"+{kind}"] = len(after[kind] - before[kind])
             self._effects[f"-{kind}"] = len(before[kind] - after[kind])
+
+    async def _close_cache(self, statement: str) -> None:
+        """Let a trial run of the statement derive what it needs. Then save and close the cache."""
+        transaction, cache = self._node.begin_cypher(), self._node.node.statements.columns
+        with suppress(KotobaError):
+            await transaction.run(statement, self._parameters)
+        transaction.rollback()
+        if cache._current is not None:
+            await cache._save(cache._current)
+            cache._replace(None)
 
     async def _contents(self) -> Contents:
         contents: Contents = {kind: set() for kind in _KINDS}
