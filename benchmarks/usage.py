@@ -9,7 +9,15 @@ from typing import Final
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-__all__ = ["PROC", "core_percent", "cpu_s", "peak_mib", "process_cpu_s", "resident_mib"]
+__all__ = [
+    "PROC",
+    "anonymous_mib",
+    "core_percent",
+    "cpu_s",
+    "peak_mib",
+    "process_cpu_s",
+    "resident_mib",
+]
 
 PROC: Final = Path("/proc")
 
@@ -37,6 +45,11 @@ def resident_mib(cluster: LocalCluster) -> list[float]:
     """Return the resident memory of each server."""
     pages = (int(text.split()[1]) for text in _read(cluster, "statm"))
     return [count * os.sysconf("SC_PAGE_SIZE") / (1 << 20) for count in pages]
+
+
+def anonymous_mib(cluster: LocalCluster) -> list[float]:
+    """Return the resident memory of each server that no file backs."""
+    return [int(text.split("RssAnon:")[1].split()[0]) / 1024 for text in _read(cluster, "status")]
 
 
 def peak_mib(cluster: LocalCluster) -> list[float]:
