@@ -129,7 +129,8 @@ async def test_profile_has_the_time_of_each_operator(node):
         ("WITH n ORDER BY n.wide + 1 LIMIT 2 SET n.odd = n.odd", {"Top": "columns", "Set": "rows"}),
     ],
 )
-async def test_profile_tells_columns_from_rows(node, rest, expected):
+async def test_profile_tells_columns_from_rows(node, rest, expected, monkeypatch):
+    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", 1)  # the statistics may predate most nodes
     steps = await plan_of(node, f"PROFILE MATCH (n:N) {rest}")
     assert {step.name: step.execution for step in steps}.items() >= expected.items()
     assert not any(step.execution for step in await plan_of(node, f"EXPLAIN MATCH (n:N) {rest}"))
