@@ -26,7 +26,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns import pages
+from cluster_core.columns import pages, ticks
 from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.data_file import DataFile, Extent, NoRoom
 from cluster_core.columns.manifest import SavedColumn
@@ -132,6 +132,8 @@ class PropertyColumn:
     def fill(self, rows: Array, values: Sequence[Value]) -> None:
         """Store the ``values`` of ``rows``. Rows that are decoded already stay as they are."""
         tags = np.frombuffer(bytearray(map(_TAGS.get, map(type, values), repeat(OBJECT))), np.uint8)
+        for at in (tags == OBJECT).nonzero()[0].tolist():
+            tags[at] = ticks.tag_of(values[at]) or OBJECT
         texts = (tags == STRING).nonzero()[0]
         lengths = np.fromiter(map(len, filter(str.__instancecheck__, values)), np.int64)  # type: ignore[arg-type]
         tags[texts[lengths > STRING_CHARACTERS_MAX]] = UNCACHED
@@ -154,6 +156,8 @@ class PropertyColumn:
     def _encoded(self, tag: int, rows: Array, values: Iterable[Any]) -> Array:
         if tag == FLOAT:
             return np.fromiter(values, np.float64).view(np.int64)
+        if tag >= ticks.FIRST_TAG:
+            return ticks.ticks_of(tag, values)
         if tag == STRING:
             values = map(self._code_of, values)
         elif tag == TEXT:
@@ -272,6 +276,8 @@ class PropertyColumn:
         if tag in (STRING, OBJECT):
             known: Sequence[Value] = self.strings if tag == STRING else self._objects
             return list(map(known.__getitem__, data.tolist()))
+        if tag >= ticks.FIRST_TAG:
+            return ticks.values_of(tag, data)
         typed = data.view(np.float64) if tag == FLOAT else data != 0 if tag == BOOLEAN else data
         values: list[Value] = typed.tolist()
         return values

@@ -15,11 +15,12 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouping
-from cluster_core.cypher.runtime.expressions import evaluators
+from cluster_core.cypher.runtime.expressions import evaluators, vectorized
 from cluster_core.cypher.runtime.expressions.kernels import temporal_constructors, temporals
 from cluster_core.cypher.runtime.operators import accumulators, sorting
 from cluster_core.cypher.runtime.vectors import Temporals, Texts, arrow
-from cluster_core.graph.model.temporal import zoned
+from cluster_core.graph.model.temporal import LocalDateTime, zoned
+from cluster_core.graph.model.temporal.types import DAY_NS
 from tests.cluster_core.cypher.test_temporal_kernels import MAKERS
 from tests.cluster_core.cypher.test_text_kernels import PIECES
 from tests.cluster_core.cypher.town import rows_of
@@ -40,6 +41,8 @@ TEXTS = [
 TIMES = [
     *(f"n.{kind}" for kind in MAKERS),
     "n.utc",
+    "n.offsets",
+    "n.local",
     "n.mixed",
     "date(n.datetime)",
     "datetime.truncate('month', n.datetime)",
@@ -66,6 +69,14 @@ async def node():
     random = Random(0)
     pools = {kind: [make(random) for _ in range(25)] for kind, make in MAKERS.items()}
     pools["utc"] = [zoned(random.randrange(-(10**18), 10**18), 0) for _ in range(25)]
+    pools["offsets"] = [
+        zoned(it.epoch_ns, offset_s)
+        for it in pools["utc"][:6]
+        for offset_s in (-64_800, 900, 64_800)
+    ]
+    pools["local"] = [
+        LocalDateTime(days, nanos) for days in (-106_750, -1, 106_750) for nanos in (0, DAY_NS - 1)
+    ]
     pools["text"] = ["".join(random.choices(PIECES, k=random.randrange(6))) for _ in range(40)]
     pools["mixed"] = [pool[0] for pool in pools.values()]
     rows = [
@@ -104,6 +115,9 @@ async def test_vectors_agree_with_rows(node, monkeypatch, kind, expressions):
 
     for name in (names := ["ranks", "joined", "key_columns"]):
         count(kind, name)
+    if kind is Temporals:
+        count(vectorized, "_temporals")
+        names.append("_temporals")
     for expression in expressions:
         for ending in ENDINGS:
             statement = f"MATCH (n:N) WITH n.k AS k, {expression} AS x {ending}"

@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns import properties
+from cluster_core.columns import properties, ticks
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.view import Gathered
 from cluster_core.cypher.errors import CypherError
@@ -22,7 +22,7 @@ from cluster_core.cypher.runtime.expressions.cached_texts import (
     reserve_texts,
 )
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator, Plain
-from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied
+from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied, temporals
 from cluster_core.cypher.runtime.expressions.kernels.limits import admitted
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
 from cluster_core.cypher.runtime.vectors import (
@@ -33,6 +33,7 @@ from cluster_core.cypher.runtime.vectors import (
     Objects,
     Scalar,
     Strings,
+    Temporals,
     Vector,
     arrow,
     concatenated,
@@ -266,6 +267,8 @@ def _typed(gathered: Gathered) -> Vector | None:
     low, tag, nulls = tags.min(), tags.max(), None
     if tag == properties.NULL:
         return Scalar(None, len(rows))
+    if tag >= ticks.FIRST_TAG:
+        return _temporals(gathered, int(tag)) if len(rows) >= temporals.ROWS_MIN else None
     if tag > properties.STRING:
         return None
     if low != tag:
@@ -278,6 +281,18 @@ def _typed(gathered: Gathered) -> Vector | None:
     if tag == properties.FLOAT:
         return Numbers(data.view(np.float64), nulls)
     return Numbers(data != 0 if tag == properties.BOOLEAN else data, nulls)
+
+
+def _temporals(gathered: Gathered, highest: int) -> Temporals | None:
+    """Like :func:`_typed`, for ticks. Only datetimes may differ in their tags."""
+    column, tags, rows = gathered
+    nulls = tags == properties.NULL
+    known = np.where(nulls, highest, tags.astype(np.int64))
+    lowest, kind = int(known.min()), ticks.kind_of(highest)
+    if lowest < ticks.FIRST_TAG or ticks.kind_of(lowest) is not kind:
+        return None
+    mask = nulls if nulls.any() else None
+    return Temporals.of_ticks(kind, column.data.take(rows), mask, ticks.offset_s_of(known))
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.ticks import DAYS_MAX
 from cluster_core.cypher.runtime.vectors.flat import (
     Objects,
     Repeated,
@@ -52,7 +53,6 @@ _MAGNITUDES_MAX: Final = {
 }
 """Millions of years. Within these, every value is valid and no kernel overflows."""
 _SPAN_MAX: Final = 1 << 63
-_TICKED_DAYS_MAX: Final = _SPAN_MAX // DAY_NS
 
 
 class Temporals(Vector):
@@ -81,7 +81,7 @@ class Temporals(Vector):
 
     @classmethod
     def of_ticks(
-        cls, kind: type, ticks: Array, mask: Array | None, offset_s: int = 0, zone: str = ""
+        cls, kind: type, ticks: Array, mask: Array | None, offset_s: Any = 0, zone: str = ""
     ) -> Temporals:
         """The inverse of :meth:`ticks`."""
         days = ticks if kind is Date else ticks // DAY_NS
@@ -99,7 +99,7 @@ class Temporals(Vector):
             return None
         if nanos is None:
             return self.fields["days"]
-        return days * DAY_NS + nanos if np.abs(days).max() < _TICKED_DAYS_MAX else None
+        return days * DAY_NS + nanos if np.abs(days).max() <= DAYS_MAX else None
 
     @property
     def first_offset_s(self) -> int:
