@@ -80,7 +80,6 @@ def forms_of(values, random):
         Strings.of(values),
         Repeated(Objects(shuffled), places),
         Texts(buffer, places + 1, mask),
-        Texts(TextBuffer(buffer.offsets, buffer.data, is_cached=True), places + 1, mask),
     ]
 
 
@@ -177,15 +176,15 @@ async def test_rows_may_all_be_null_or_empty():
 def test_a_text_vector_keeps_its_values_when_taken_and_joined():
     random = Random(0)
     values, others = random_texts(random), [None, "é", "", "z"]
-    for vector in forms_of(values, random)[3:]:
-        for count in (0, 1, 5, 200):
-            rows = random.choices(range(ROWS), k=count)
-            taken = vector.take(np.array(rows, np.int64))
-            expected = [values[row] for row in rows]
-            assert taken.values() == expected
-            whole = concatenated([taken, Scalar(None, 1), forms_of(others, random)[3], taken])
-            assert (type(whole), whole.values()) == (Texts, [*expected, None, *others, *expected])
-    assert len(forms_of(values, random)[3].take(np.array([3, 3])).buffer) == 1
+    vector = forms_of(values, random)[3]
+    for count in (0, 1, 5, 200):
+        rows = random.choices(range(ROWS), k=count)
+        taken = vector.take(np.array(rows, np.int64))
+        expected = [values[row] for row in rows]
+        assert taken.values() == expected
+        whole = concatenated([taken, Scalar(None, 1), forms_of(others, random)[3], taken])
+        assert (type(whole), whole.values()) == (Texts, [*expected, None, *others, *expected])
+    assert len(vector.take(np.array([3, 3])).buffer) == 1
 
 
 async def test_arrow_gets_short_slices_whose_output_is_counted_first(monkeypatch):

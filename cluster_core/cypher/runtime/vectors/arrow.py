@@ -20,7 +20,6 @@ __all__ = [
     "call",
     "cast",
     "integers",
-    "is_loaded",
     "library",
     "load",
     "numbers_in",
@@ -39,12 +38,8 @@ def library() -> Any:
     return pyarrow
 
 
-def is_loaded() -> bool:
-    return library.cache_info().currsize > 0
-
-
 async def load() -> None:
-    if not is_loaded():
+    if not library.cache_info().currsize:
         await asyncio.to_thread(library)
 
 

@@ -2,7 +2,7 @@
 
 Unlike in :class:`Strings`, equal strings need not have equal codes, and none is a Python object.
 UTF-8 sorts by code point, as Cypher does. A string with a lone surrogate has no UTF-8 form, and is
-never in such a vector.
+never in such a vector. Whoever makes one loads Arrow first.
 """
 
 from __future__ import annotations
@@ -31,13 +31,11 @@ class TextBuffer(Vector):
     Both arrays are contiguous, of ``int64`` and ``uint8``.
     """
 
-    __slots__ = ("data", "is_cached", "offsets")
+    __slots__ = ("data", "offsets")
 
-    def __init__(self, offsets: Array, data: Array, *, is_cached: bool = False) -> None:
+    def __init__(self, offsets: Array, data: Array) -> None:
         self.offsets: Final = offsets
         self.data: Final = data
-        self.is_cached: Final = is_cached
-        """It belongs to the column cache. Otherwise a kernel has made it, and Arrow is loaded."""
 
     @classmethod
     def of(cls, texts: Sequence[str], sizes: Array | None = None) -> TextBuffer:
@@ -86,7 +84,7 @@ class TextBuffer(Vector):
         return TextBuffer.of_arrow(arrow.call("take", self.as_arrow(), arrow.integers(entries)))
 
     def decoded(self, entries: Array) -> list[Datum]:
-        if len(entries) >= arrow.ROWS_MIN and arrow.is_loaded():
+        if len(entries) >= arrow.ROWS_MIN:
             return self.take(entries).values()
         starts, ends = self.offsets.take(entries).tolist(), self.offsets.take(entries + 1).tolist()
         data = self.data.data
@@ -101,7 +99,7 @@ class TextBuffer(Vector):
 
     @property
     def size_bytes(self) -> int:
-        return 0 if self.is_cached else self.offsets.nbytes + self.data.nbytes
+        return self.offsets.nbytes + self.data.nbytes
 
 
 def _offsets_of(sizes: Array) -> Array:
@@ -126,14 +124,11 @@ class Texts(Vector):
     def take(self, indexes: Array) -> Texts:
         mask = None if self.mask is None else self.mask.take(indexes)
         taken = Texts(self.buffer, self.entries.take(indexes), mask)
-        if self.buffer.is_cached or 2 * len(indexes) >= len(self.buffer):
+        if 2 * len(indexes) >= len(self.buffer):
             return taken
-        return taken._compacted()  # a few rows must not keep all strings alive
-
-    def _compacted(self) -> Texts:
-        entries, places = self.used()
+        entries, places = taken.used()  # a few rows must not keep all strings alive
         buffer = self.buffer.copied(entries) if len(entries) else TextBuffer.of([""])
-        return Texts(buffer, places, self.mask)
+        return Texts(buffer, places, mask)
 
     def used(self) -> tuple[Array, Array]:
         """Return the entries in use, ascending, and each row's index among them."""
@@ -158,7 +153,7 @@ class Texts(Vector):
     def key_columns(self) -> list[Array]:
         """Equal strings get equal keys too, unless hashing them would take long."""
         keys = self.entries
-        if len(self) >= arrow.ROWS_MIN and arrow.is_loaded():
+        if len(self) >= arrow.ROWS_MIN:
             entries, places = self.used()
             if self.buffer.sizes(entries).sum() <= _HASHED_BYTES_MAX:
                 encoded = arrow.call("dictionary_encode", self.buffer.take(entries).as_arrow())
@@ -175,12 +170,6 @@ class Texts(Vector):
         parts = [part for vector in vectors if (part := _as_texts(vector)) is not None]
         if len(parts) < len(vectors):
             return None
-        if all(part.buffer is self.buffer for part in parts):
-            entries = [part.entries for part in parts]
-            return Texts(self.buffer, np.concatenate(entries), joined_nulls(vectors))
-        if not arrow.is_loaded():
-            return None
-        parts = [part._compacted() if part.buffer.is_cached else part for part in parts]
         buffers = list(dict.fromkeys(part.buffer for part in parts))
         firsts = dict(zip(buffers, np.cumsum([0, *map(len, buffers)]).tolist(), strict=False))
         entries = [part.entries + firsts[part.buffer] for part in parts]
