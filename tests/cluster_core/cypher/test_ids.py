@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 
 import pytest
@@ -34,6 +35,14 @@ async def rows(cluster, statement, *, integer_ids=True, **parameters):
     return result.rows
 
 
+async def use_the_cache(cluster, monkeypatch):
+    """Statements read the store until the cache has caught up, however slow the machine."""
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    hits = (await cluster.measure()).columns.hits
+    while (await cluster.measure()).columns.hits == hits:
+        await rows(cluster, "MATCH ()-->()-->() RETURN count(*)")
+
+
 @pytest.mark.parametrize("partition_count", [1, 7, 48, 64, 256])
 async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count):
     generator = random.Random(0)
@@ -51,14 +60,26 @@ async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count)
 @pytest.mark.slow
 @pytest.mark.parametrize("pattern", ["(a)-[:T]->(x)", "(a)-[x:T]->()"])
 async def test_the_cache_computes_integer_ids_in_arrays(cluster, monkeypatch, pattern):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
-    await rows(cluster, "MATCH ()-->()-->() RETURN count(*)")  # builds the cache
+    await use_the_cache(cluster, monkeypatch)
     monkeypatch.setattr(elements, "integer_id", None)
     found = await rows(
         cluster, f"MATCH (a:A) OPTIONAL MATCH {pattern} WHERE a.i > 1 RETURN x, id(x)"
     )
     assert len(found) == COUNT
     assert all(number == (element and integer_id_of(element.record)) for element, number in found)
+
+
+@pytest.mark.slow
+async def test_the_cache_reads_cids_without_decoding_records(cluster, monkeypatch):
+    await rows(cluster, "MATCH (:A {i: 7})-->(x) SET x.changed = true")  # a later version
+    statement = """MATCH (a:A) OPTIONAL MATCH (a)-[:T]->(x) WHERE a.i > 1
+        UNWIND [1, 2] AS n RETURN elementId(x), id(x) ORDER BY a.i"""
+    monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf)
+    expected = await rows(cluster, statement, integer_ids=False)
+    await use_the_cache(cluster, monkeypatch)
+    monkeypatch.setattr(elements, "cid_text", None)
+    assert await rows(cluster, statement, integer_ids=False) == expected
+    assert len({cid for cid, _ in expected}) == COUNT
 
 
 @pytest.mark.slow

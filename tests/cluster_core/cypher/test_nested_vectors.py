@@ -210,7 +210,7 @@ def count_results(monkeypatch, ran, owner, name):
 def ran(monkeypatch):
     """How often each kernel and each vectorized operator has given a result."""
     ran = Counter(dict.fromkeys([*lists.TABLE.values(), *elements.TABLE.values()], 0))
-    del ran[elements.TABLE["id"]]  # it needs integer ids, which test_ids.py has
+    del ran[elements.TABLE["id"]], ran[elements.TABLE["elementid"]]  # test_ids.py has these
     applied = vectorized.applied
 
     async def counted(run, kernels, operands):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import aclosing
 from functools import partial
+from itertools import islice
 from typing import Final
 
 import numpy as np
@@ -32,8 +34,14 @@ from cluster_core.cypher.runtime.vectors import (
     scattered,
     typed_values,
 )
+from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.records import record_entity
 
 __all__ = ["TABLE"]
+
+_CID_BYTES: Final = 200
+"""The string, and its entries in a dictionary."""
+_BYTES_PER_WORK: Final = 1_000
 
 
 async def _labels(run: ExecutionContext, vector: Vector) -> Vector | None:
@@ -73,8 +81,28 @@ def _end(sources: bool, vector: Vector) -> Vector | None:
     return vector.ends(sources=sources) if type(vector) is Relationships else None
 
 
+async def _cid(run: ExecutionContext, vector: Vector) -> Vector | None:
+    """Read the digests from the heads of the records, which need not be decoded for that."""
+    if type(vector) is not Nodes:
+        return None
+    view, table = vector.view, vector.table
+    numbers, places = np.unique(vector.codes, return_inverse=True)
+    if not view.exist(table, present := numbers[numbers != 0]).all():
+        return None
+    run.take(passing=_CID_BYTES * len(numbers))
+    view.scanned += len(present)
+    ids, cids = iter(table.ids(present)), list[str | None]([None] * (len(numbers) - len(present)))
+    async with aclosing(table.payloads(view.rows(table, present))) as runs:
+        async for _, records in runs:
+            cids += map(cid_text, map(record_entity, islice(ids, len(records)), records))
+            await run.spend(2 * len(records) + sum(map(len, records)) // _BYTES_PER_WORK)
+    return Strings.of(cids).take(places)
+
+
 async def _id(run: ExecutionContext, vector: Vector) -> Vector | None:
-    if not isinstance(vector, Entities) or not run.function_context.integer_ids:
+    if not run.function_context.integer_ids:
+        return await _cid(run, vector)
+    if not isinstance(vector, Entities):
         return None
     homes = vector.ends(sources=True) if type(vector) is Relationships else vector
     ids = integer_id_of_words(vector.table.id.take(vector.codes), homes.table.id.take(homes.codes))
@@ -119,6 +147,7 @@ TABLE: Final[Table] = {
     "relationships": _relationships,
     "length": _length,
     "id": _id,
+    "elementid": _cid,
     "type": _type,
     "startnode": partial(_end, True),
     "endnode": partial(_end, False),
