@@ -27,7 +27,7 @@ from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher import engine
 from cluster_core.search.workers import SearchRuntime
 from tests.simulation.harness.clock import SimClock
-from tests.simulation.harness.eager_cache import shrink_files
+from tests.simulation.harness.eager_cache import ANY_SAVING, shrink_files
 from tests.simulation.harness.loop import SimLoop
 from tests.tck.scenarios import Scenario, scenarios_in
 from tests.tck.trial import Trial
@@ -95,6 +95,7 @@ def main(arguments: list[str]) -> int:
             shrink_files(small)
             small.setattr(store, "CACHED_COST_MIN", 0)
             small.setattr(store, "TRACKED_COST_MIN", 0)
+            small.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
         reopens = asked.cache == "reopened"
         failures = runner.run(_failures(asked.folder, scenarios, config, reopens=reopens))
     known = {line.partition("#")[0].strip() for line in FAILING.read_text().splitlines()}
