@@ -10,6 +10,6 @@
 4. ``patterns.py`` emits the operators, with predicate pushdown: comparisons go into scans, and
    each filter runs as soon as its variables are bound.
 
-``projections.py`` plans aggregation, sorting and limits, and ``expressions.py`` compiles
-expressions to evaluators.
+``projections.py`` plans aggregation, sorting and limits, ``subplans.py`` batches subqueries, and
+``expressions.py`` compiles expressions to evaluators.
 """

@@ -10,6 +10,7 @@ import pytest
 from cluster_core.columns.read_log import EntityClass, ReadLog, ReadRecorder
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.reads import cached_reads
+from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.cypher.runtime.cached import scans
 from cluster_core.cypher.runtime.cached.materialize import Materialize
 from cluster_core.graph.model.records import VERTEX
@@ -70,6 +71,22 @@ def widens_to_all_labels(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         cached_reads, "_fewest", lambda classes: [EntityClass(it.kind, ()) for it in classes]
     )
+
+
+def widens_loads_to_nothing(patch: pytest.MonkeyPatch) -> None:
+    """The labels of loaded entities are taken for known, but are not recorded."""
+    found = ReadTracker.found
+
+    def forgetting(self: ReadTracker, kind: int, results: Any) -> None:
+        found(self, kind, results)
+        self._entries[kind].label_sets.clear()
+
+    patch.setattr(ReadTracker, "found", forgetting)
+
+
+def widens_loads_to_all_labels(patch: pytest.MonkeyPatch) -> None:
+    """Many loads from the store count as a read of all nodes or all relationships."""
+    patch.setattr(ReadTracker, "found", lambda *_: None)
 
 
 def lists_the_candidates_of_a_scan(patch: pytest.MonkeyPatch) -> None:
@@ -138,6 +155,18 @@ MUTANTS = [
         widens_to_all_labels,
         "a large cached read widens only to the labels and types that it read",
         schedules.change_other_labels,
+        "a needless conflict",
+    ),
+    _seen_by(
+        widens_loads_to_nothing,
+        "loads that are too many to list become predicate reads of their labels",
+        schedules.change_widened_loads,
+        _UNSEEN,
+    ),
+    _seen_by(
+        widens_loads_to_all_labels,
+        "many loads widen only to the labels and types that they found",
+        schedules.change_widened_loads,
         "a needless conflict",
     ),
     _seen_by(

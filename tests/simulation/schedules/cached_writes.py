@@ -141,6 +141,27 @@ async def change_a_rejected_node(world: World) -> None:
     assert found == (0, 1), "a needless conflict"
 
 
+async def change_widened_loads(world: World) -> None:
+    """Too many records are loaded from the store, by the clauses after the first write."""
+    node, person, post, like = await _graph(world)
+    other = await _create(node, "Other")
+    unrelated = UpdateNode(other, {"n": 1}), CreateEdge("KNOWS", person, other)
+    cases: list[tuple[list[Operation], tuple[int, int]]] = [
+        ([*unrelated], (1, 1)),
+        ([UpdateNode(post, {"n": 1})], (0, 2)),
+        ([UpdateEdge(like, {"n": -1}, person)], (1, 2)),
+    ]
+    with _cached_prefixes((read_tracker, "LISTED_MAX")):
+        for number, (operations, expected) in enumerate(cases):
+            reading = f"""MATCH (p:Person) CREATE (:Run{number})
+                WITH p MATCH (p)-[l:LIKES]->(m) WHERE l.n + m.n = 0"""
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(read_tracker, "LISTED_PER_CHANGE", 0)
+                found = await _interleaved(node, reading, *operations)
+            assert found[0] == expected[0], "committed after a write unseen"
+            assert found[1] == expected[1], "a needless conflict"
+
+
 async def read_own_writes(world: World) -> None:
     """Rows from the cache share their nodes, and later clauses see what the statement wrote."""
     node, person, _, _ = await _graph(world)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from cluster_core.common.types import (
@@ -24,6 +24,7 @@ from cluster_core.common.types import (
 )
 from cluster_core.graph.evaluation.read_set import PredicateRead, Ranges, ReadSet
 from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key, unused_key
+from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Direction, Where
 from cluster_core.scan.ranges import bounds_of, covering
@@ -56,6 +57,10 @@ class _Keys:
     def __init__(self) -> None:
         self.by_group: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
         self.count = 0
+        self.label_sets: set[tuple[str, ...]] = set()
+        """Those of the entities that the keys stand for."""
+        self.unknown = 0
+        """The point reads that :attr:`label_sets` does not cover, such as those that missed."""
 
     def add(self, added: Iterable[bytes]) -> None:
         by_group, count = self.by_group, 0
@@ -98,7 +103,16 @@ class ReadTracker:
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
         """Record point reads, whether or not they found an entity."""
         prefixes = _prefixes(keys.ENTITY, self._partition_count)
-        self._enter(kind, [prefixes[home] + name[:ID_BYTES] for name, home in placed])
+        user_keys = [prefixes[home] + name[:ID_BYTES] for name, home in placed]
+        self._entries[kind].unknown += len(user_keys)
+        self._enter(kind, user_keys)
+
+    def found(self, kind: int, results: Iterable[Entity | None]) -> None:
+        """Record the labels of what :meth:`entities` has found, to which those reads may widen."""
+        entries = self._entries[kind]
+        labels = [it.labels if isinstance(it, Vertex) else (it.label,) for it in results if it]
+        entries.label_sets.update(labels)
+        entries.unknown -= len(labels)
 
     def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
         """Record lookups of keys whose entries must not change."""
@@ -161,6 +175,16 @@ class ReadTracker:
         if len(self._predicates) > PREDICATES_MAX or not (labels or ranges):
             self._cover_all(kind)
 
+    def _widen_entities(self, kind: int) -> None:
+        """Replace the point reads by predicate reads of their labels, if all are known."""
+        entries = self._entries[kind]
+        if not entries.unknown:
+            listed = chain.from_iterable(entries.by_group.values())
+            self._entries[kind] = _Keys()
+            self._entries[kind].add([key for key in listed if not keys.is_entity(key)])
+            for labels in sorted(entries.label_sets):
+                self.search(kind, labels, None)
+
     def _covers_all(self, kind: int) -> bool:
         return (kind, (), ()) in self._predicates
 
@@ -182,13 +206,15 @@ class ReadTracker:
         A predicate read applies to all partitions.
         """
         most = max(LISTED_MAX, LISTED_PER_CHANGE * changes)
-        while self._deferred:
-            self._deferred.pop(0)(most)
         for kind in (VERTEX, EDGE):
+            if self._entries[kind].count > most:
+                self._widen_entities(kind)
             if self._entries[kind].count > most:
                 self._cover_all(kind)
         if self._lists.count > most:
             self.widen()
+        while self._deferred:
+            self._deferred.pop(0)(most)
         predicates = [
             PredicateRead(kind, labels, ranges if _size_of(ranges) <= PREDICATE_BYTES_MAX else {})
             for (kind, labels, _), ranges in self._predicates.items()

@@ -403,6 +403,8 @@ class SnapshotReader:
             if not (records and all(records)):
                 records = await gather.records(some, kind=kind, partitions=places)
             decoded = await _decoded(records)
+            if self.read_tracker is not None:
+                self.read_tracker.found(kind, decoded)
             sizes = [len(one.record) for one in records if one is not None]
             is_small = max(sizes, default=0) < _MEASURED_BYTES_MIN
             self.loaded_bytes += sum(sizes if is_small else map(_loaded_bytes, records, decoded))
