@@ -453,15 +453,18 @@ class ColumnCache:
     async def _sweep(self) -> None:
         """Delete the files if rule 3 demands it, or if the store needs the disk space."""
         self._valid()
-        if self._files_quarantines != (changes := self._quarantine_changes()):
-            self._files_quarantines = changes
-            self._files.condemn()
+        self._note_divergence()
         if await self._files.is_disk_short(self._budget):
             if self._current is not None:
                 log.warning("the disk is nearly full; the files of the column cache are deleted")
                 self._budget.report_shortage()
             self._discard()
         await self._files.sweep()
+
+    def _note_divergence(self) -> None:
+        if self._files_quarantines != (changes := self._quarantine_changes()):
+            self._files_quarantines = changes
+            self._files.condemn()
 
     async def _save(self, current: _Current) -> None:
         turns = {partition: state.turn for partition, state in current.cursor.states.items()}
@@ -527,6 +530,7 @@ class ColumnCache:
     async def _reopened(self, point: ReadPoint) -> _Current | None:
         """Apply rule 4. Return None if there are no files, or if they cannot be brought forward."""
         cursor = ChangeCursor(self._host, self._epoch)
+        self._note_divergence()  # the cursor sees only later ones
         if (found := await self._files.open(self._budget)) is None:
             return None
         generation, saved = found
