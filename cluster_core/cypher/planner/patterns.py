@@ -33,6 +33,7 @@ from cluster_core.cypher.runtime.cached.scans import (
     CachedSeek,
     OrderedCachedScan,
 )
+from cluster_core.cypher.runtime.cached.shortest_path import CachedShortest
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.operators import expand, scans
@@ -553,7 +554,7 @@ class _GraphPlanner:
         inputs = tuple(it for own, each in link.each for it in slots_of(each) - {own})
         name = "ShortestPath" if link.shortest == "one" else "AllShortestPaths"
         stage = partial(
-            Shortest,
+            CachedShortest if self.builder.statement.is_cached else Shortest,
             way,
             only_one=link.shortest == "one",
             test=test.operators,

@@ -15,15 +15,16 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
-from cluster_core.cypher.runtime.context import BATCH
+from cluster_core.cypher.runtime.context import BATCH, ExecutionContext
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.input_order import in_input_order
+from cluster_core.cypher.runtime.operators.hops import HopSpec
 from cluster_core.cypher.runtime.paths.reach import shortest_cycle
 from cluster_core.cypher.runtime.pipeline import Batches
 from cluster_core.cypher.runtime.vectors import Lists, Nodes, Numbers, Relationships
 
-__all__ = ["CachedReach", "CachedTrails"]
+__all__ = ["CachedReach", "CachedTrails", "restrict"]
 
 _EDGES_PER_BATCH: Final = 200_000
 """The edge numbers in one batch of trails, so that long trails come in short batches."""
@@ -48,18 +49,18 @@ class _Trails(NamedTuple):
         return self.edges.nbytes + 80 * len(self.owners)
 
 
-async def _restrict(
-    mask: Array, stage: HopStage, rows: ColumnBatch, owners: Array, edges: Array
+async def restrict(
+    mask: Array, run: ExecutionContext, way: HopSpec, rows: ColumnBatch, owners: Array, edges: Array
 ) -> None:
     """Clear ``mask`` for the edges that their rows have used, or that fail a predicate."""
-    view, way = stage.run.graph, stage.way
+    view = run.graph
     if way.others and len(mask):
         mask &= is_untraversed(view, rows.take(owners), way.others, edges)
     for slot, condition in way.each:
         if len(some := mask.nonzero()[0]):
             steps = rows.take(owners.take(some))
             steps.set(slot, Relationships(edges.take(some), view))
-            mask[some] = await satisfying(stage.run, condition, steps)
+            mask[some] = await satisfying(run, condition, steps)
 
 
 @dataclass
@@ -124,7 +125,7 @@ class CachedTrails(HopStage):
     async def _longer(self, rows: ColumnBatch, trails: _Trails, hops: Hops) -> _Trails:
         owners, before = trails.owners.take(hops.owners), trails.edges.take(hops.owners, axis=0)
         mask = (before != hops.edges[:, None]).all(axis=1)
-        await _restrict(mask, self, rows, owners, hops.edges)
+        await restrict(mask, self.run, self.way, rows, owners, hops.edges)
         await self.run.spend(30 + (before.size + len(mask)) // 30)
         longer = _Trails(owners, hops.fars, np.column_stack([before, hops.edges]))
         return longer if mask.all() else _Trails(*(it[mask] for it in longer))
@@ -218,7 +219,7 @@ class CachedReach(HopStage):
                     of_hops, fars = some.take(hops.owners), hops.fars
                     if with_edges:
                         mask = np.ones(len(fars), np.bool_)
-                        await _restrict(mask, self, rows, of_hops, hops.edges)
+                        await restrict(mask, self.run, self.way, rows, of_hops, hops.edges)
                         of_hops, fars = of_hops[mask], fars[mask]
                     if not len(fars):
                         continue

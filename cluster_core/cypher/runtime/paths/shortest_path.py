@@ -41,11 +41,11 @@ _Step: TypeAlias = tuple[EntityId, Hop]
 """A hop, with the node that it leaves."""
 _End: TypeAlias = tuple[EntityId, bool]
 """A node, and True if it is at the far end of the pattern."""
-_Found: TypeAlias = tuple[int, Iterator[list[Relationship]]]
+Found: TypeAlias = tuple[int, Iterator[list[Relationship]]]
 """The least length, and the paths that have it."""
 
 
-class _Tree:
+class Tree:
     """One side of a search, with the shortest paths from its start to the nodes it has reached.
 
     References back to a tree and to its stage are weak. A cycle would keep the statement's
@@ -54,7 +54,7 @@ class _Tree:
 
     def __init__(self, stage: Shortest, end: _End, row: Row, walked: set[bytes]) -> None:
         start, self.is_far = end
-        self.side = Side(start, partial(_Tree._expand, weakref.proxy(self)), stage.run.spend)
+        self.side = Side(start, partial(Tree._expand, weakref.proxy(self)), stage.run.spend)
         self.row = row
         """The row on which the per-relationship predicates are evaluated."""
         self.walked = walked
@@ -182,10 +182,10 @@ class Shortest(TrailSearch):
     inputs: tuple[int, ...] | None
     """The slots that the per-relationship predicates read, or None if one of them is random."""
     _uses: Counter[_End] = field(default_factory=Counter, init=False)
-    _trees: dict[_End, _Tree] = field(default_factory=dict, init=False)
+    _trees: dict[_End, Tree] = field(default_factory=dict, init=False)
     """The shared trees, least recently used first."""
     _trees_bytes: int = field(default=0, init=False)
-    _with_prefixes: set[_Tree] = field(default_factory=set, init=False)
+    _with_prefixes: set[Tree] = field(default_factory=set, init=False)
     """The trees that hold paths of the batch that is being filled."""
 
     @property
@@ -242,7 +242,7 @@ class Shortest(TrailSearch):
         """Return True if the row needs a path of one or more relationships back to its start."""
         return self.way.least > 0 and row[self.way.near].id == row[self.way.far].id
 
-    def _shared_tree(self, row: Row) -> _Tree | None:
+    def _shared_tree(self, row: Row) -> Tree | None:
         """Return the tree of the row's more frequent end, or None if both ends are new."""
         near, far = self._ends_of(row)
         end = far if self._uses[far] > self._uses[near] else near
@@ -256,13 +256,13 @@ class Shortest(TrailSearch):
         while self._trees_bytes - in_use > _IDLE_MEMORY_SHARE * self._memory_max:
             self.keep_for_trees(-self._trees.pop(next(iter(self._trees))).size_bytes)
         if tree is None:
-            tree = _Tree(self, end, row, walked)
+            tree = Tree(self, end, row, walked)
             tree.is_shared = True
             tree.hold(_TREE_BYTES + _STEP_BYTES * len(walked))
         self._trees[end] = tree
         return tree
 
-    def _serves(self, tree: _Tree, row: Row, walked: set[bytes]) -> bool:
+    def _serves(self, tree: Tree, row: Row, walked: set[bytes]) -> bool:
         """Return True if ``row`` allows the same relationships as the row that began ``tree``."""
         if self.inputs is None or tree.walked != walked:
             return False
@@ -276,7 +276,7 @@ class Shortest(TrailSearch):
         self._trees_bytes += size_bytes
         self.keep(size_bytes)
 
-    def _paths_within(self, tree: _Tree, row: Row) -> Iterable[list[Relationship]] | None:
+    def _paths_within(self, tree: Tree, row: Row) -> Iterable[list[Relationship]] | None:
         """Return the row's answer if ``tree`` alone has it, and otherwise None."""
         way, side = self.way, tree.side
         other = row[way.near if tree.is_far else way.far].id
@@ -291,7 +291,7 @@ class Shortest(TrailSearch):
 
     # The search for one row
 
-    async def _searched(self, row: Row, shared: _Tree | None) -> Batches:
+    async def _searched(self, row: Row, shared: Tree | None) -> Batches:
         passing, found = self.run.passing_bytes, None
         async with aclosing(self._candidates(row, shared)) as candidates:
             async for length, some in candidates:
@@ -315,7 +315,7 @@ class Shortest(TrailSearch):
             return [row async for batch in batches for row in batch]
 
     async def _candidates(
-        self, row: Row, shared: _Tree | None
+        self, row: Row, shared: Tree | None
     ) -> AsyncGenerator[tuple[int, Rows], None]:
         """Yield paths by increasing length. An empty batch announces a length before its search."""
         way = self.way
@@ -345,7 +345,7 @@ class Shortest(TrailSearch):
     def _at_a_time(self) -> int:
         return 1 if self.takes_any else _PATHS_AT_A_TIME
 
-    async def _shortest_cycles(self, row: Row) -> _Found | None:
+    async def _shortest_cycles(self, row: Row) -> Found | None:
         """For each first relationship, search for the way back that does not use it again."""
         way, start = self.way, row[self.way.near].id
         if way.most == 0:
@@ -380,12 +380,12 @@ class Shortest(TrailSearch):
         start: EntityId,
         most: int | None,
         walked: set[bytes],
-        shared: _Tree | None = None,
-    ) -> _Found | None:
+        shared: Tree | None = None,
+    ) -> Found | None:
         """Search from ``start`` to the far node, without the relationships in ``walked``."""
         ends = (start, False), (row[self.way.far].id, True)
-        first = shared or _Tree(self, ends[0], row, walked)
-        second = _Tree(self, ends[not first.is_far], row, walked)
+        first = shared or Tree(self, ends[0], row, walked)
+        second = Tree(self, ends[not first.is_far], row, walked)
         middles = await meet(first.side, second.side, most)
         has_room = self._trees_bytes < _GROWING_MEMORY_SHARE * self._memory_max
         first.side.credit = first.side.credit + second.work if has_room else 0
