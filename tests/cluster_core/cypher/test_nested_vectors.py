@@ -256,7 +256,8 @@ async def test_vectors_agree_with_rows(node, seed, ran, monkeypatch):
                     GraphView, "limit_batches", lambda it, _: setattr(it, "batch_rows", 9)
                 )
             if random.random() < 0.5:
-                patch.setattr(evaluators, "KERNEL_ROWS_MIN", 1)
+                for module in (evaluators, vectorized):
+                    patch.setattr(module, "KERNEL_ROWS_MIN", 1)
                 patch.setattr(loops, "COLUMN_ITEMS_MIN", 1)
                 patch.setattr(loops, "_STEP_ROWS_MIN", 2)
                 for module in (flat, grouping):

@@ -1,13 +1,18 @@
 """Tests that shortest paths with a common end share one search, and that sharing changes none."""
 
+import math
 import random
 from collections import Counter, defaultdict
 
 import pytest
 import pytest_asyncio
 
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
+from cluster_core.cypher.runtime.cached.shortest_path import CachedShortest
+from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.paths import shortest_path
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -71,9 +76,9 @@ async def test_many_endpoints_need_few_reads(node, expanded, pattern, paths):
 
 
 async def test_a_chain_is_walked_once(node, monkeypatch):
-    steps, follow = [], shortest_path._Tree._follow
+    steps, follow = [], shortest_path.Tree._follow
     monkeypatch.setattr(
-        shortest_path._Tree, "_follow", lambda self, nodes: steps.append(1) or follow(self, nodes)
+        shortest_path.Tree, "_follow", lambda self, nodes: steps.append(1) or follow(self, nodes)
     )
     statement = """MATCH p = ANY SHORTEST (:Chain {i: 0})-[:T]->+(b:Chain)
         RETURN b.i, length(p), endNode(last(relationships(p))) = b"""
@@ -168,3 +173,53 @@ async def test_rows_that_exclude_different_relationships_share_no_tree(node):
         [1, 1, [0]],
         [1, 2, [0, 2]],
     ]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2))
+async def test_a_search_on_arrays_finds_a_path_as_short_as_one_on_objects(node, monkeypatch, seed):
+    dice, label, searches = random.Random(seed), f"Arrays{seed}", []
+    edges = [[dice.randrange(30), dice.randrange(30), dice.randrange(4)] for _ in range(55)]
+    await create(node, label, 30, edges)
+    search = CachedShortest._search
+    monkeypatch.setattr(CachedShortest, "_search", lambda *it: searches.append(1) or search(*it))
+    if seed:
+        monkeypatch.setattr(GraphView, "limit_batches", lambda it, _: setattr(it, "batch_rows", 2))
+    lengths = set()
+    for _ in range(60):
+        hop = dice.choice(["-[*]-", "-[*]->", "<-[:T*]-", "-[*0..3]-", "-[* {w: 1}]-"])
+        where = dice.choice(["true", "all(r IN relationships(p) WHERE r.w <> a.i % 4)"])
+        statement = f"""MATCH (a:{label} {{i: $a}}), (b:{label} {{i: $b}})
+            MATCH p = shortestPath((a){hop}(b)) WHERE {where}
+            RETURN length(p), nodes(p)[0] = a AND last(nodes(p)) = b AND {where} AND all(
+                i IN range(0, length(p) - 1) WHERE
+                nodes(p)[i] IN [startNode(relationships(p)[i]), endNode(relationships(p)[i])])"""
+        ends, results = dict(zip("ab", dice.sample(range(30), 2), strict=True)), []
+        for cost in (0, math.inf):
+            monkeypatch.setattr(store, "CACHED_COST_MIN", cost)
+            results.append(await rows_of(node, statement, **ends))
+        assert results[0] == results[1], f"{statement} with {ends}"
+        assert all(is_valid for _, is_valid in results[0])
+        lengths.update(length for length, _ in results[0])
+    assert len(searches) == 60
+    assert lengths >= {1, 2, 3, 4}
+
+
+async def test_a_predicate_need_not_hold_for_a_relationship_that_leads_back(node, monkeypatch):
+    await create(node, "Loop", 2, [[0, 0, 0], [0, 1, 1]])
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    statement = """MATCH (a:Loop {i: 0}), (b:Loop {i: 1}) MATCH p = shortestPath((a)-[*]->(b))
+        WHERE all(r IN relationships(p) WHERE 1 / r.w > 0) RETURN length(p)"""
+    assert await value_of(node, statement) == 1
+
+
+@pytest.mark.slow
+async def test_predicates_read_many_relationships_from_the_cache(node, monkeypatch):
+    await create(node, "Star", 102, [[0, 1 + i // 2, i % 2] for i in range(200)] + [[7, 101, 1]])
+    loaded, load = [], CachedStore.load
+    monkeypatch.setattr(CachedStore, "load", lambda it, some: loaded.extend(some) or load(it, some))
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    statement = """MATCH (a:Star {i: 0}), (b:Star {i: 101}) MATCH p = allShortestPaths((a)-[*]->(b))
+        WHERE all(r IN relationships(p) WHERE r.w = 1) RETURN [r IN relationships(p) | r.k]"""
+    assert await value_of(node, statement) == [13, 200]
+    assert len(loaded) < 10

@@ -21,7 +21,13 @@ from cluster_core.cypher.runtime.expressions.cached_texts import (
     cached_texts,
     reserve_texts,
 )
-from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator, Plain
+from cluster_core.cypher.runtime.expressions.entity_lookup import entities_of
+from cluster_core.cypher.runtime.expressions.evaluators import (
+    KERNEL_ROWS_MIN,
+    BatchEvaluator,
+    Evaluator,
+    Plain,
+)
 from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied, temporals
 from cluster_core.cypher.runtime.expressions.kernels.limits import admitted
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
@@ -42,6 +48,7 @@ from cluster_core.cypher.runtime.vectors import (
     truths,
     typed_values,
 )
+from cluster_core.cypher.runtime.vectors.nested import stable_order
 from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.values import Datum, Node, Relationship
 from cluster_core.errors import TooLarge
@@ -159,6 +166,8 @@ class PropertyRead(Operation):
 
     async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
         (subject,) = operands
+        if run.view is not None and type(subject) is Objects and len(subject) >= KERNEL_ROWS_MIN:
+            subject = await entities_of(run.view, subject) or subject
         if not isinstance(subject, Entities):
             if (elements := await _loaded(run, subject, {Node, Relationship})) is None:
                 return await applied(run, self.kernels, [subject, Scalar(self.name, len(subject))])
@@ -212,7 +221,7 @@ class KeyedRead(Operation):
         ids, firsts = DenseIds().assign(keys.codes)
         if len(firsts) > _KEYS_MAX:
             return None
-        parts, order = [], ids.astype(np.uint8).argsort(kind="stable")
+        parts, order = [], stable_order(ids, len(firsts))
         groups = np.split(order, np.bincount(ids).cumsum()[:-1])
         for name, rows in zip(keys.take(firsts).values(), groups, strict=True):
             parts.append(await self._read(run, subject.take(rows), name))

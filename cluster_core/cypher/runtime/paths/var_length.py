@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import EntityId
-from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.operators import truth
+from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import PAUSE_AFTER, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.hops import (
@@ -57,8 +58,9 @@ async def allowed(
             rows = [steps[index][0].copy() for index in indexes]
             for row, index in zip(rows, indexes, strict=True):
                 row[slot] = steps[index][1]
-            for index, it in zip(indexes, await condition.truths(run, rows), strict=True):
-                verdicts[index] = it is True
+            outcomes = (await condition.vector(run, RowBatch(rows))).values()
+            for index, outcome in zip(indexes, outcomes, strict=True):
+                verdicts[index] = truth(outcome) is True
     return verdicts
 
 

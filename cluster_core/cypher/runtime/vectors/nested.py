@@ -23,7 +23,7 @@ from cluster_core.cypher.runtime.vectors.flat import (
 from cluster_core.cypher.sizes import INNER_BYTES, ITEM_BYTES, weight
 from cluster_core.cypher.values import Datum, Path
 
-__all__ = ["Lists", "Maps", "Paths", "is_nested"]
+__all__ = ["Lists", "Maps", "Paths", "is_nested", "stable_order"]
 
 _DEPTH_MAX: Final = 8
 """Values that are nested more deeply are built as Python objects, which checks their depth."""
@@ -55,6 +55,13 @@ class Lists(Vector):
     def of(cls, items: Vector, sizes: Array, mask: Array | None = None) -> Lists:
         """Cut ``items`` into consecutive lists."""
         return cls(items, sizes.cumsum() - sizes, sizes, mask)
+
+    @classmethod
+    def grouped(cls, items: Vector, owners: Array, rows: int, mask: Array | None = None) -> Lists:
+        """Put each item into the list of the row that ``owners`` has for it, in their order."""
+        if (owners[1:] < owners[:-1]).any():
+            items = items.take(stable_order(owners, rows))
+        return cls.of(items, np.bincount(owners, minlength=rows), mask)
 
     @classmethod
     def singletons(cls, items: Vector) -> Lists:
@@ -302,6 +309,11 @@ class Paths(Vector):
 
 def is_nested(vector: Vector) -> bool:
     return type(vector) in (Lists, Maps, Paths)
+
+
+def stable_order(keys: Array, count: int) -> Array:
+    """Sort keys from 0 to below ``count``. For 16 bits, numpy uses a radix sort."""
+    return (keys.astype(np.uint16) if count <= 1 << 16 else keys).argsort(kind="stable")
 
 
 def _with_nulls(values: list[Datum], mask: Array | None) -> list[Datum]:
