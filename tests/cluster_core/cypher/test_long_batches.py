@@ -163,3 +163,46 @@ async def test_an_undirected_search_for_another_node_seeks_no_cycle(node, monkey
     statement = "MATCH (a:N), (b:Hub) WITH a, b LIMIT 1000 WHERE (a)-[*1..2]-(b) RETURN count(*)"
     monkeypatch.setattr(var_length, "shortest_cycle", None)
     assert await value_of(node, statement) == COUNT // 2
+
+
+PAIRS = "MATCH (a:N), (b:N) WHERE a.key >= 0 AND b.key < 40"
+LONG = f"{PAIRS} WITH collect(a.key * 40 + b.key) AS long {PAIRS}"
+"""8,000 rows that share a list of 8,000 integers."""
+
+
+@pytest.mark.parametrize(
+    ("statement", "expected"),
+    [
+        (f"{LONG} RETURN sum(size(long[1..]))", 8_000 * 7_999),
+        (f"{LONG} RETURN sum(apoc.coll.max(long))", 8_000 * 7_999),
+        (f"{LONG} AND a.key * 80 + b.key IN long RETURN count(*)", 4_000),
+        (f"{LONG} WITH long, a, b ORDER BY a.key + b.key RETURN count(DISTINCT long)", 1),
+        (f"{PAIRS} RETURN sum(size([x IN range(1, 30) | [x, a.key + b.key]]))", 8_000 * 30),
+        (f"{PAIRS} RETURN sum(size(reduce(l = [], x IN range(1, 30) | l + x + b.key)))", 480_000),
+        (f"{PAIRS} UNWIND range(1, a.key) AS x RETURN count(x)", 40 * sum(range(COUNT))),
+        (f"{PAIRS} UNWIND range(a.key, 1000000000000) AS x RETURN x - a.key LIMIT 1", 0),
+        (f"{PAIRS} UNWIND range(1, 25) AS x WITH collect(x) AS l RETURN size(l)", 200_000),
+        (
+            f"""{PAIRS} WITH CASE a.key WHEN 0 THEN 100000000 ELSE a.key % 5 END AS n
+            RETURN sum(CASE WHEN n < 9 AND size(range(1, n)) > 0 THEN 1 ELSE 0 END)""",
+            8_000 * 4 // 5,
+        ),
+    ],
+)
+async def test_nested_vectors_stay_within_the_memory_limit(node, statement, expected):
+    assert await value_of(node, statement) == expected
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        f"{LONG} RETURN collect(long[a.key + b.key..])",
+        f"{LONG} RETURN collect({{list: long, key: a.key}})",
+        f"{PAIRS} RETURN max(reduce(l = [a.key], x IN range(1, 40) | [l, l]))",
+        f"{PAIRS} RETURN max(reduce(m = {{k: a.key}}, x IN range(1, 40) | {{x: m, y: m, z: m}}))",
+        f"{PAIRS} AND a.key = 0 RETURN max(reduce(l = [b.key], x IN range(1, 70) | [l]))",
+    ],
+)
+async def test_shared_items_count_as_if_they_were_copied(node, statement):
+    with pytest.raises(TooLarge):
+        await rows_of(node, statement)

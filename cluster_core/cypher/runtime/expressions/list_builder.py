@@ -31,11 +31,11 @@ __all__ = ["ListBuilder", "held_bytes"]
 
 def held_bytes(vector: Vector) -> int:
     """Return the memory that a vector takes as items. Its objects must not be lists or maps."""
-    size, parts = ITEM_BYTES * count_of(vector), [vector]
+    parts = [vector]
     for part in parts:  # visits the appended children too
         parts += part.children()
-        size += part.size_bytes + sum(map(weight, part.objects()))
-    return size
+    arrays = max(ITEM_BYTES * count_of(vector), sum(part.size_bytes for part in parts))
+    return arrays + sum(sum(map(weight, part.objects())) for part in parts)
 
 
 class ListBuilder:
@@ -125,12 +125,8 @@ class ListBuilder:
     async def _joined(self, nulls: Array | None) -> Lists:
         owners = np.concatenate([owners for owners, _ in self._parts])
         items = concatenated([items for _, items in self._parts])
-        await self._run.spend(len(items) // ITEMS_PER_WORK)
-        if (owners[1:] < owners[:-1]).any():
-            keys = owners.astype(np.uint16) if self._rows <= 1 << 16 else owners  # a radix sort
-            items = items.take(keys.argsort(kind="stable"))
-            await self._run.spend(len(items) // ITEMS_PER_WORK)
-        return Lists.of(items, self._sizes, nulls)
+        await self._run.spend(2 * len(items) // ITEMS_PER_WORK)
+        return Lists.grouped(items, owners, self._rows, nulls)
 
     async def lists(self) -> list[list[Datum]]:
         """Like :meth:`finished`, as Python lists."""

@@ -28,24 +28,32 @@ from cluster_core.cypher.runtime.context import (
     Keep,
     emptying,
 )
-from cluster_core.cypher.runtime.expressions.kernels.limits import is_bounded
+from cluster_core.cypher.runtime.expressions.kernels.limits import (
+    ITEMS_PER_WORK,
+    count_of,
+    is_bounded,
+    values_max,
+)
 from cluster_core.cypher.runtime.expressions.kernels.operands import EXACT_MAX, magnitude
-from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder, held_bytes
+from cluster_core.cypher.runtime.expressions.list_builder import held_bytes
 from cluster_core.cypher.runtime.operators.ranks import extreme_rows
 from cluster_core.cypher.runtime.vectors import (
     Coded,
+    Lists,
     Numbers,
     Objects,
     Repeated,
     Scalar,
     Texts,
     Vector,
+    concatenated,
     integers,
     is_nested,
     is_null,
     narrowed,
     temporals_of,
 )
+from cluster_core.cypher.runtime.vectors.nested import stable_order
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import INT_MAX
 
@@ -370,10 +378,11 @@ class _Collections(_Accumulators):
             return
         is_typed = type(items) not in (Objects, Repeated, Scalar)
         if self._parts is None or not is_typed or not is_bounded(self._run, items):
-            await self._spill()
+            await self._spill(self._parts or [])
+            self._parts = None
             await self._add_objects(groups, count, items)
             return
-        order = np.arange(len(groups)) if count == 1 else groups.argsort(kind="stable")
+        order = np.arange(len(groups)) if count == 1 else stable_order(groups, count)
         if (nulls := items.nulls()) is not None:
             order = order[~nulls.take(order)]
         if len(order):
@@ -382,8 +391,8 @@ class _Collections(_Accumulators):
             self._parts.append(_Part(groups.take(order), items, size_bytes))
         await self._run.spend(20 + len(groups) // (50 if count == 1 else 10))
 
-    async def _spill(self) -> None:
-        parts, self._parts = (self._parts or [])[::-1], None
+    async def _spill(self, parts: list[_Part]) -> None:
+        parts.reverse()
         while parts:
             groups, items, size_bytes = parts.pop()
             self._keep(-size_bytes)
@@ -399,18 +408,21 @@ class _Collections(_Accumulators):
     async def results(self, begin: int, end: int) -> Vector:
         if not self._parts:
             return await super().results(begin, end)
-        run, passing = self._run, self._run.passing_bytes
-        with ListBuilder(run, end - begin) as builder:
-            for groups, items, size_bytes in self._parts:
-                low, high = groups.searchsorted([begin, end]).tolist()
-                if low < high:
-                    self._keep(-(size_bytes * (high - low) // len(groups)))
-                    await builder.add(groups[low:high] - begin, items.take(np.arange(low, high)))
-                await run.spend(3)
-            lists = await builder.finished()
-        run.passing_bytes = passing
-        self._keep(builder.size_bytes)
-        return lists
+        run, parts = self._run, []
+        for groups, items, size_bytes in self._parts:
+            low, high = groups.searchsorted([begin, end]).tolist()
+            if low < high:
+                some = items if high - low == len(items) else items.take(np.arange(low, high))
+                parts.append(_Part(groups[low:high], some, size_bytes * len(some) // len(items)))
+            await run.spend(5 + (high - low) // ITEMS_PER_WORK)
+        if parts and sum(count_of(part.items) for part in parts) <= values_max(run):
+            owners = np.concatenate([part.groups for part in parts]) - begin
+            lists = Lists.grouped(concatenated([part.items for part in parts]), owners, end - begin)
+            await run.spend(20 + 2 * len(owners) // ITEMS_PER_WORK)
+            if is_bounded(run, lists):
+                return lists
+        await self._spill(parts)
+        return await super().results(begin, end)
 
     def freeing(self) -> Iterator[None]:
         yield from emptying(self._parts or [])

@@ -20,6 +20,8 @@ __all__ = ["ITEMS_PER_WORK", "admitted", "count_of", "is_bounded", "reserve", "v
 
 ITEMS_PER_WORK: Final = 50
 _VALUES_PER_BATCH_ROW: Final = 10
+_PASSING_SHARE: Final = 4
+"""All long batches in flight may take one in so many bytes of the memory that is left."""
 _VECTORS_MAX: Final = 256
 """The vectors that one value may consist of. Maps of maps would multiply them."""
 _COUNTS: Final[dict[type, int]] = {Nodes: 2, Relationships: 6}
@@ -57,9 +59,11 @@ async def reserve(run: ExecutionContext, rows: int, count: int) -> bool:
 
     If they are too many, it raises BatchTooLong for a long batch, and returns False for another.
     """
-    if count > values_max(run):
-        if rows > BATCH:
-            raise BatchTooLong
+    is_many = count > values_max(run)
+    room = (run.limits.cypher_memory_bytes_max - run.kept_bytes) // _PASSING_SHARE
+    if rows > BATCH and (is_many or run.passing_bytes + ITEM_BYTES * count > room):
+        raise BatchTooLong
+    if is_many:
         return False
     run.take(passing=ITEM_BYTES * count)
     await run.spend(count // ITEMS_PER_WORK)
