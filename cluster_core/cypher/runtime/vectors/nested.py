@@ -27,8 +27,8 @@ __all__ = ["Lists", "Maps", "Paths", "is_nested", "stable_order"]
 
 _DEPTH_MAX: Final = 8
 """Values that are nested more deeply are built as Python objects, which checks their depth."""
-_SHARED_ITEMS_MIN: Final = 32
-"""A repeated list of this size is converted to a Python object once, for all batches."""
+_SHARED_ITEMS_MIN: Final = 16
+"""A list of this size becomes one Python object, however many rows and batches repeat it."""
 _KEYED_ITEMS_MAX: Final = 8
 """Longer lists are identified by their range instead of their items."""
 
@@ -39,7 +39,7 @@ class Lists(Vector):
     Ranges may overlap, so taking rows or slicing lists copies no items. A null has the size 0.
     """
 
-    __slots__ = ("_shared", "items", "mask", "sizes", "starts")
+    __slots__ = ("_origins", "_shared", "items", "mask", "sizes", "starts")
 
     def __init__(
         self, items: Vector, starts: Array, sizes: Array, mask: Array | None = None
@@ -48,8 +48,10 @@ class Lists(Vector):
         self.starts: Final = starts
         self.sizes: Final = sizes
         self.mask: Final = mask
-        self._shared: dict[tuple[int, int], list[Datum]] = {}
-        """The long repeated lists that :meth:`values` has made, by their range."""
+        self._shared: dict[int, list[Datum]] = {}
+        """The long lists that :meth:`values` has made, for all vectors taken from one origin."""
+        self._origins: Array | None = None
+        """The :meth:`range_keys` that the rows have in that origin, unless they are the same."""
 
     @classmethod
     def of(cls, items: Vector, sizes: Array, mask: Array | None = None) -> Lists:
@@ -77,13 +79,29 @@ class Lists(Vector):
         mask = None if self.mask is None else self.mask.take(indexes)
         taken = Lists(self.items, self.starts.take(indexes), self.sizes.take(indexes), mask)
         taken._shared = self._shared
+        taken._origins = None if self._origins is None else self._origins.take(indexes)
         return taken.compacted()
 
     def compacted(self) -> Lists:
         """Drop the unused items if they are the majority: a few rows must not keep all alive."""
         if 2 * self.sizes.sum() >= len(self.items):
             return self
-        return Lists.of(self.flattened()[1], self.sizes, self.mask)
+        firsts, ids = self._distinct()
+        sizes = self.sizes.take(firsts)
+        items = self.items.take(spread(self.starts.take(firsts), sizes)[1])
+        compact = Lists(items, (sizes.cumsum() - sizes).take(ids), self.sizes, self.mask)
+        compact._shared, compact._origins = self._shared, self._origin_keys()
+        return compact
+
+    def _distinct(self) -> tuple[Array, Array]:
+        """Return a row for each distinct range, and for each row its index among those."""
+        if (self.starts[1:] >= (self.starts + self.sizes)[:-1]).all():
+            return (rows := np.arange(len(self))), rows
+        _, firsts, ids = np.unique(self.range_keys(), return_index=True, return_inverse=True)
+        return firsts, ids
+
+    def _origin_keys(self) -> Array:
+        return self.range_keys() if self._origins is None else self._origins
 
     @property
     def is_repeating(self) -> bool:
@@ -119,17 +137,14 @@ class Lists(Vector):
         return (self.chunk(begin, size) for begin in range(0, self.sizes.sum(), size))
 
     def values(self) -> list[Datum]:
-        if not self.is_repeating:
-            return _with_nulls(self._made(self.starts, self.sizes), self.mask)
-        _, firsts, ids = np.unique(self.range_keys(), return_index=True, return_inverse=True)
+        firsts, ids = self._distinct()
         starts, sizes = self.starts.take(firsts), self.sizes.take(firsts)
-        is_long = sizes >= _SHARED_ITEMS_MIN
-        lists = self._made(starts, np.where(is_long, 0, sizes))
-        for index in is_long.nonzero()[0].tolist():
-            start, size = key = int(starts[index]), int(sizes[index])
-            if key not in self._shared:
-                self._shared[key] = self.items.take(np.arange(start, start + size)).values()
-            lists[index] = self._shared[key]
+        long, shared = (sizes >= _SHARED_ITEMS_MIN).nonzero()[0], self._shared
+        keys = self._origin_keys().take(firsts.take(long)).tolist() if len(long) else []
+        sizes[long[list(map(shared.__contains__, keys))]] = 0
+        lists = self._made(starts, sizes)
+        for index, key in zip(long.tolist(), keys, strict=True):
+            lists[index] = shared.setdefault(key, lists[index])
         return _with_nulls(list(map(lists.__getitem__, ids.tolist())), self.mask)
 
     def _made(self, starts: Array, sizes: Array) -> list[Datum]:
@@ -157,7 +172,12 @@ class Lists(Vector):
             else:
                 return None
         items = concatenated(children or [self.items])
-        return Lists(items, np.concatenate(starts), np.concatenate(sizes), joined_nulls(vectors))
+        whole = Lists(items, np.concatenate(starts), np.concatenate(sizes), joined_nulls(vectors))
+        related = [it for it in vectors if type(it) is Lists and it._shared is self._shared]
+        if len(related) == len(vectors):
+            whole._shared = self._shared
+            whole._origins = np.concatenate([it._origin_keys() for it in related])
+        return whole
 
     @property
     def size_bytes(self) -> int:
