@@ -54,6 +54,8 @@ _RANKED_BYTES: Final = 80
 """The sort key of a value that is ranked."""
 _NUMBERS_PER_WORK: Final = 4
 """For many input rows at once, all rows are sorted, which top-k selection for each would avoid."""
+_BLOCK_BYTES: Final = 16 << 20
+"""Blocks and output batches of long lists have fewer rows, since joining them copies the items."""
 _TOP_MAX: Final = 5_000
 """The largest limit for top-k selection. Above it, all rows are kept and sorted."""
 
@@ -90,6 +92,7 @@ class Sort(BatchStage, BlockingStage):
     recent: list[_Block] = field(default_factory=list)
     """The batches that form the next block."""
     recent_rows: int = 0
+    recent_bytes: int = 0
     runs: list[list[tuple[Any, ...]]] = field(default_factory=list)
     """The sorted runs of the key that is being ranked."""
 
@@ -149,16 +152,18 @@ class Sort(BatchStage, BlockingStage):
                 size = run.examine(value) if type(value) in BULKY else ITEM_BYTES
                 self.keep(size if type(value) is str or type(value) not in BULKY else 3 * size)
                 await run.spend(1)
+        before = self.kept_bytes
         await self.count_batch(batch)
-        if self.recent_rows + len(batch) > VECTOR_ROWS:
+        if self.recent_rows + len(batch) > VECTOR_ROWS or self.recent_bytes > _BLOCK_BYTES:
             self._end_block()
+        self.recent_bytes += self.kept_bytes - before if type(batch) is ColumnBatch else 0
         self.recent.append(_Block(batch, keys))
         self.recent_rows += len(batch)
 
     def _end_block(self) -> None:
         if self.recent:
             self.blocks.append(_joined(self.recent))
-            self.recent, self.recent_rows = [], 0
+            self.recent, self.recent_rows, self.recent_bytes = [], 0, 0
 
     async def _order(self, blocks: list[_Block]) -> Array:
         """Return the indexes that sort the rows of ``blocks``."""
@@ -247,6 +252,8 @@ class Sort(BatchStage, BlockingStage):
             order = order[within(self.outer.ranks(owners), begin, end)]
         blocks = [it.rows for it in self.blocks]
         size = BATCH if all(type(it) is RowBatch for it in blocks) else VECTOR_ROWS
+        fitting = sum(map(len, blocks)) * _BLOCK_BYTES // max(self.kept_bytes, 1)
+        size = min(size, max(fitting, BATCH))
         for start in range(0, len(order), size):
             yield await self._gathered(blocks, order[start : start + size])
 
