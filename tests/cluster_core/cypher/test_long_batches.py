@@ -179,9 +179,9 @@ LONG = f"{PAIRS} WITH collect(a.key * 40 + b.key) AS long {PAIRS}"
         (f"{LONG} WITH long, a, b ORDER BY a.key + b.key RETURN count(DISTINCT long)", 1),
         (
             f"""{PAIRS} UNWIND range(1, 5) AS x WITH a, collect(x) AS list
-            MATCH (b:N) WHERE b.key < 40 WITH list, a, b ORDER BY b.key, a.key
-            CALL db.labels() YIELD label WITH list, label ORDER BY label RETURN sum(size(list))""",
-            8_000 * 5 * 200,
+            MATCH (b:N) WHERE b.key < 40 WITH list, b.key AS key ORDER BY key
+            CALL db.ping() YIELD success WITH list ORDER BY -key RETURN sum(size(list))""",
+            8_000 * 200,
         ),
         (f"{PAIRS} RETURN sum(size([x IN range(1, 30) | [x, a.key + b.key]]))", 8_000 * 30),
         (f"{PAIRS} RETURN sum(size(reduce(l = [], x IN range(1, 30) | l + x + b.key)))", 480_000),

@@ -25,7 +25,7 @@ from cluster_core.cypher.runtime.expressions.kernels import elements, lists
 from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.operators import expand
 from cluster_core.cypher.runtime.operators import rows as row_operators
-from cluster_core.cypher.runtime.vectors import flat
+from cluster_core.cypher.runtime.vectors import arrow, flat
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 
@@ -63,7 +63,10 @@ GRAMMAR = {
             "reduce(v = 0, rel IN RELS | v + INT)",
         ],
     ),
-    "text": (["a.s", "b.s", "'é'", "'i'"], ["TEXTS[INT]", "NODE.s", "type(REL)", "MAP['y']"]),
+    "text": (
+        ["a.s", "b.s", "'é'", "'i'"],
+        ["toUpper(TEXT)", "TEXTS[INT]", "NODE.s", "type(REL)", "MAP['y']"],
+    ),
     "node": (["a", "b"], ["NODES[INT]", "last(NODES)", "startNode(REL)", "endNode(REL)"]),
     "rel": (["r[0]"], ["RELS[INT]", "last(RELS)"]),
     "bool": (
@@ -87,7 +90,7 @@ GRAMMAR = {
         ],
     ),
     "texts": (
-        ["ss", "a.t", "labels(a)", "keys(b)"],
+        ["ss", "a.t", "split(a.s + ' ' + b.s, ' ')", "labels(a)", "keys(b)"],
         ["[TEXT, TEXT]", "keys(REL)", "keys(MAP)", "labels(NODE)", "[text IN TEXTS WHERE BOOL]"],
     ),
     "nodes": (["ns", "nodes(p)", "[a, b]"], ["NODES[INT..]", "(NODES + NODE)", "reverse(NODES)"]),
@@ -104,7 +107,7 @@ GRAMMAR = {
         ],
     ),
     "any": (
-        ["a.m", "b.f", "null", "p"],
+        ["a.m", "b.f", "null", "p", "date({year: 2000 + a.k})"],
         [
             *("INT", "TEXT", "(BOOL)", "LIST", "LIST", "MAP", "NODE", "LIST[INT]", "NODE[TEXT]"),
             *("INTS", "INTS", "[a.m][0][ANY]", "CASE WHEN BOOL THEN ANY ELSE ANY END"),
@@ -260,6 +263,7 @@ async def test_vectors_agree_with_rows(node, seed, ran, monkeypatch):
                     patch.setattr(module, "KERNEL_ROWS_MIN", 1)
                 patch.setattr(loops, "COLUMN_ITEMS_MIN", 1)
                 patch.setattr(loops, "_STEP_ROWS_MIN", 2)
+                patch.setattr(arrow, "ROWS_MIN", 1)
                 for module in (flat, grouping):
                     patch.setattr(module, "REPEATED_ROWS_MIN", 2)
             assert await outcome(node, statement) == expected, f"{mode}: {statement}"
