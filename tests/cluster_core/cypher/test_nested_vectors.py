@@ -29,6 +29,7 @@ from cluster_core.cypher.runtime.vectors import arrow, flat
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 
+limit_batches = GraphView.limit_batches
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
 SEEDS = int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "1"))
@@ -255,9 +256,7 @@ async def test_vectors_agree_with_rows(node, seed, ran, monkeypatch):
             patch.setattr(store, "CACHED_COST_MIN", math.inf if mode == "store" else 0)
             if mode == "short batches":
                 patch.setattr("cluster_core.columns.view.LIGHT_GROWTH", 1)
-                patch.setattr(
-                    GraphView, "limit_batches", lambda it, _: setattr(it, "batch_rows", 9)
-                )
+                patch.setattr(GraphView, "limit_batches", lambda view, _: limit_batches(view, 9))
             if random.random() < 0.5:
                 for module in (evaluators, vectorized):
                     patch.setattr(module, "KERNEL_ROWS_MIN", 1)

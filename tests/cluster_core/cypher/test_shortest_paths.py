@@ -17,6 +17,7 @@ from cluster_core.cypher.runtime.paths import shortest_path
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
+limit_batches = GraphView.limit_batches
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 CHAIN = 300
@@ -184,7 +185,7 @@ async def test_a_search_on_arrays_finds_a_path_as_short_as_one_on_objects(node, 
     search = CachedShortest._search
     monkeypatch.setattr(CachedShortest, "_search", lambda *it: searches.append(1) or search(*it))
     if seed:
-        monkeypatch.setattr(GraphView, "limit_batches", lambda it, _: setattr(it, "batch_rows", 2))
+        monkeypatch.setattr(GraphView, "limit_batches", lambda view, _: limit_batches(view, 2))
     lengths = set()
     for _ in range(60):
         hop = dice.choice(["-[*]-", "-[*]->", "<-[:T*]-", "-[*0..3]-", "-[* {w: 1}]-"])

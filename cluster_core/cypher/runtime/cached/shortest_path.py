@@ -109,10 +109,9 @@ class CachedShortest(Shortest):
         while all(frontiers) and length != most:
             side = int(len(frontiers[1]) < len(frontiers[0]))
             frontier, before, length = frontiers[side], visited.count, length + 1
-            sizes = view.sizes(_FIRST_HOPS)
-            for begin in frontier[:: view.batch_rows]:
-                nodes = visited.entries[_NODE, begin : min(begin + view.batch_rows, frontier.stop)]
-                traversal = traversals[directions[side]]
+            traversal, sizes = traversals[directions[side]], view.sizes(_FIRST_HOPS)
+            for begin in frontier[:: (step := view.batch_rows)]:
+                nodes = visited.entries[_NODE, begin : min(begin + step, frontier.stop)]
                 for found in traversal.expand(nodes.astype(np.int64), sizes, with_edges=True):
                     hops = await self._allowed(row, found)
                     if len(hops.fars) and (path := await visited.add(run, side, begin, hops)):
