@@ -385,3 +385,22 @@ def test_a_stalled_update_delays_neither_an_answer_for_good_nor_a_stop(monkeypat
         assert world.loop.time() < began + CLOSED_S
 
     play_cached(scenario, 0, nodes=1)
+
+
+def test_the_cache_outlives_a_replica_that_catches_up_by_snapshot():
+    async def scenario(world):
+        (vertex,) = (await populated(world)).values()
+        node = next(it for it in world.nodes if not replica_of(it, 1).is_leader)
+        other, before = next(it for it in world.nodes if it is not node), replica_of(node, 1)
+        assert await cached(node) == [0]
+        paused = asyncio.create_task(node.pause(20))
+        await asyncio.sleep(5)
+        for n in range(1, 21):
+            await update(other, vertex, n=n, filler=list(range(999)))
+        await paused
+        await settle(world, 2)
+        assert replica_of(node, 1) is not before
+        node.cluster.node.statements.columns._built = None  # the store is not scanned again
+        assert await cached(node) == [20]
+
+    play_cached(scenario, 0, config=replace(IDLE, partition_count=1))

@@ -13,6 +13,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.statements.execution import store
+from cluster_core.errors import Unavailable
 from tests.cluster_core.single_node import single_node
 
 SUM = "MATCH (i:Item) RETURN sum(i.n)"
@@ -121,3 +122,32 @@ async def test_a_statement_does_not_wait_for_a_build_that_ends_too_late(node, mo
     async with asyncio.timeout(20):
         assert (await node.execute_cypher(SUM, timeout_ms=60_000)).rows == [[10]]
     assert (await node.measure()).columns.misses == 2
+
+
+@pytest.mark.parametrize(("read", "sizes"), [("i.n", [10, 80, 110]), ("size(i.v)", [10] * 20)])
+async def test_large_records_shorten_only_the_batches_of_statements_that_read_them(
+    node, monkeypatch, read, sizes
+) -> None:
+    monkeypatch.setattr(builder, "_batch_rows", lambda _: 10)
+    await node.execute_cypher("UNWIND range(1, 200) AS n CREATE (:Item {n: 3, v: [n, n, n]})")
+    batches, gather = [], GraphView.gather
+    monkeypatch.setattr(GraphView, "gather", lambda *it: batches.append(len(it[2])) or gather(*it))
+    assert (await node.execute_cypher(f"MATCH (i:Item) RETURN sum({read})")).rows == [[600]]
+    assert batches == sizes
+
+
+async def test_damage_under_a_stream_ends_it_with_an_error_and_not_with_wrong_rows(
+    node, monkeypatch
+) -> None:
+    monkeypatch.setattr(builder, "_batch_rows", lambda _: 500)
+    monkeypatch.setattr("cluster_core.cypher.runtime.result.PART_BYTES", 1_000)
+    await node.execute_cypher("UNWIND range(1, 3000) AS n CREATE (:Item {v: [n]})")
+    statement = "MATCH (i:Item) RETURN i.v[0]"
+    part = await node.execute_cypher(statement, stream=True)
+    cached = cache_of(node).latest
+    cached.file._file.content.clear()
+    cached.shrink(0)
+    with pytest.raises(Unavailable, match="damaged"):  # noqa: PT012
+        while part.rest is not None:
+            part = await part.rest.next()
+    assert sorted((await node.execute_cypher(statement)).rows) == [[n] for n in range(1, 3001)]
