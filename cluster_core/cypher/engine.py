@@ -165,7 +165,9 @@ class _QueryProgram:
             cached_plan = await self._cached_plan(store, stats)
             try:
                 return await self._first_part(cached_plan, run, columns, stream=stream)
-            except CacheFailed:  # nothing has been returned or written yet
+            except CacheFailed:
+                if run.view is None:  # a procedure has failed, after the statement began to write
+                    raise
                 budget.count_fallback()
                 run = start()
         return await self._first_part(plan, run, columns, stream=stream)

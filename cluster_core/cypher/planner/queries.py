@@ -87,7 +87,8 @@ def plan_statement(
         feeds_writes=query.writes,
     )
     statement = builder.statement
-    if query.writes and len(query.branches) == 1 and info.prefix_clauses:
+    streams_file = info.reads_files and info.writes_in_transactions > 0  # too much to hold back
+    if query.writes and len(query.branches) == 1 and info.prefix_clauses and not streams_file:
         cost = _around_first_write(query, info, builder, graph_stats)
     else:
         _query(query, builder, _demand_at_end(query))

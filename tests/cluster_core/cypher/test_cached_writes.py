@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from itertools import repeat
 from random import Random
 
 import pytest
 
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.read_log import EntityClass
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import retry, store
 from cluster_core.coordinator.statements.reads.cached_reads import _fewest
 from cluster_core.coordinator.statements.reads.read_tracker import PREDICATES_MAX
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.runtime.cached import materialize
+from cluster_core.errors import OutcomeUnknown
 from cluster_core.graph.model.records import EDGE, VERTEX
 from tests.cluster_core.cypher.town import NO_CACHE, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -106,6 +111,8 @@ async def test_only_a_write_after_a_large_read_is_planned_for_the_cache(users):
         "MATCH (u:User {n: $a}) SET u.seen = true": True,
         "MATCH (u:User)-->(i) WITH count(i) AS n CREATE (:Total {n: n})": True,
         "MATCH (u:User {n: $a}) CALL (u) { DETACH DELETE u } IN TRANSACTIONS": True,
+        "LOAD CSV FROM $a AS r MATCH (u:User {n: r[0]}) WITH count(u) AS n"
+        " CALL (n) { CREATE (:Total {n: n}) } IN TRANSACTIONS": False,
         "MATCH (u:User) SET u.seen = true": False,
         "MATCH (u:User {id: $a}) SET u.seen = true": False,
         "MATCH (:User {id: $a})-->(i) SET i.seen = true": False,
@@ -133,6 +140,54 @@ async def test_a_statement_that_keeps_conflicting_on_the_cache_tries_the_store(u
         WITH count(*) AS n CREATE (:Total) RETURN n"""
     assert await value_of(users, statement) == 10
     assert metrics.hits == retry.CACHED_ATTEMPTS
+
+
+def fail_after_the_first_scanned_batches(monkeypatch):
+    """Make every long scan of the cache meet a damaged extent."""
+    scan = GraphView.scan
+
+    def failing(view, table, labels, sizes):
+        for number, found in enumerate(scan(view, table, labels, repeat(600))):
+            if number == 3:
+                raise CacheFailed("damaged")
+            yield found
+
+    monkeypatch.setattr(GraphView, "scan", failing)
+
+
+BATCHED = "MATCH (u:User) CALL (u) { SET u.n = u.n + 1 } IN TRANSACTIONS OF 500 ROWS"
+INCREMENTS = "MATCH (u:User) RETURN DISTINCT u.n - u.id AS more ORDER BY more"
+
+
+@pytest.mark.slow
+async def test_no_batch_commits_twice_when_the_cache_fails(users, monkeypatch):
+    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+    fail_after_the_first_scanned_batches(monkeypatch)
+    await rows_of(users, BATCHED)
+    assert users.node.column_metrics.misses == 1
+    assert await rows_of(users, INCREMENTS) == [[1]]
+
+
+@pytest.mark.slow
+async def test_batches_with_too_many_rows_to_hold_back_read_the_store(users, monkeypatch):
+    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+    monkeypatch.setattr(materialize, "_HELD_SHARE", 1 << 10)
+    await rows_of(users, BATCHED)
+    assert users.node.column_metrics.misses == 1
+    assert await rows_of(users, INCREMENTS) == [[1]]
+
+
+@pytest.mark.slow
+async def test_a_statement_does_not_start_again_once_it_has_left_the_cache(users, monkeypatch):
+    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+    fail_after_the_first_scanned_batches(monkeypatch)
+    statement = """MATCH (:Item) WITH 1 AS one LIMIT 1
+        CALL apoc.periodic.iterate('MATCH (u:User) UNWIND range(1, 20) AS k RETURN u, k',
+            'WITH u, k WHERE k = 1 SET u.n = u.n + 1', {batchSize: 2000})
+        YIELD total RETURN total"""
+    with pytest.raises(OutcomeUnknown, match="transactions are committed"):
+        await rows_of(users, statement)
+    assert await rows_of(users, INCREMENTS) == [[0], [1]]
 
 
 def test_many_label_sets_widen_to_their_common_labels():

@@ -2,28 +2,32 @@
 
 The cache shows the snapshot without the statement's changes. Writing operators are eager, so the
 clauses before the first of them have ended by the time anything changes, and only those read it.
+
+``IN TRANSACTIONS`` is not eager. Its input is held back until the cache has been read, because a
+statement whose cache fails starts again on the store, and would commit its first batches twice.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import cast
+from typing import Final, cast
 
+from cluster_core.columns.data_file import NoRoom
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import BATCH, WITH_ELEMENTS, Rows
-from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
+from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, batched
 from cluster_core.cypher.values import Datum, Node
 
 __all__ = ["Materialize"]
 
+_HELD_SHARE: Final = 8
+"""A statement reads the store if its held rows exceed its memory limit divided by this."""
+
 
 @dataclass
-class Materialize(Stage):
+class Materialize(BlockingStage):
     """Turns batches into rows of the store's own elements, and then detaches the cache."""
-
-    is_blocking = True
-    by_row = False
 
     unused: frozenset[int]
     """The slots that no later clause reads."""
@@ -33,7 +37,13 @@ class Materialize(Stage):
     async def accept(self, batch: Batch) -> Batches:
         columns = batch.columnar()
         rows = columns.only(set(columns.slots) - self.unused).rows()
-        yield rows if self.is_batched else await self._interned(rows)
+        if not self.is_batched:
+            yield await self._interned(rows)
+            return
+        await self.count(rows)
+        self.rows += rows
+        if self.kept_bytes > self.run.limits.cypher_memory_bytes_max // _HELD_SHARE:
+            raise NoRoom("the statement has too many rows to hold back")
 
     async def _interned(self, rows: Rows) -> Rows:
         """A write needs the records of its nodes, which the cache has at hand."""
@@ -57,4 +67,5 @@ class Materialize(Stage):
         run = self.run
         run.graph.close()
         run.store, run.view = cast("CachedStore", run.store).uncached, None
-        yield []
+        for rows in batched(self.rows):
+            yield rows
