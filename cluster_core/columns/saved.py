@@ -28,12 +28,22 @@ log = logging.getLogger("kotoba.columns")
 _SCRATCH: Final = "scratch"
 
 
-class SavedGenerations:
-    """``owner`` identifies the store and the history that it has outside the change log."""
+class _Watermark(msgspec.Struct):
+    """The part of a manifest that tells its age."""
 
-    def __init__(self, folder: Folder, owner: Callable[[], object]) -> None:
+    watermark: Timestamp
+
+
+class SavedGenerations:
+    """``owner`` identifies the store and the history that it has outside the change log.
+
+    ``ceiling`` is that of the clock, as the store had it at startup.
+    """
+
+    def __init__(self, folder: Folder, owner: Callable[[], object], ceiling: Timestamp) -> None:
         self.folder: Final = folder
         self._owner = owner
+        self._unchecked_ceiling: Timestamp | None = ceiling
         self._is_condemned = False
         self._draft = ""
         """The file of the running build."""
@@ -113,9 +123,22 @@ class SavedGenerations:
         self._is_condemned, self._built = True, ""
 
     async def sweep(self) -> None:
+        if (ceiling := self._unchecked_ceiling) is not None:
+            self._unchecked_ceiling = None
+            await self.folder.writing(partial(self._clear_if_later, ceiling))
         if self._is_condemned:
             self._is_condemned = False
             await self.folder.writing(partial(self.folder.clear, but={self._draft, self._built}))
+
+    def _clear_if_later(self, ceiling: Timestamp) -> None:
+        """Delete files that are later than the store, which has thus been replaced by a copy.
+
+        That shows only now: the store's clock and its logs soon overtake the files.
+        """
+        with suppress(msgspec.DecodeError):  # :meth:`open` refuses such a manifest
+            content = self.folder.manifest() or b""
+            if msgspec.msgpack.decode(content, type=_Watermark).watermark > ceiling:
+                self.folder.clear()
 
     async def is_disk_short(self, budget: Budget) -> bool:
         """Return True if the store is about to need the space that the files take."""

@@ -653,7 +653,9 @@ class Server:
                 self.queries,
                 self.host,
                 History(self._history_epoch, lambda: self.comparison.quarantine_changes),
-                SavedGenerations(self._column_folder, self._history_owner),
+                SavedGenerations(
+                    self._column_folder, self._history_owner, self.clock.first_ceiling
+                ),
                 self.column_metrics,
                 self.config.storage.column_cache_bytes_max,
                 self.memory,

@@ -210,6 +210,24 @@ async def test_files_that_are_ahead_of_the_store_are_not_opened(prepared, path):
         assert await rows_of(node, "MATCH (a:A) RETURN count(*)") == [[400]]
 
 
+@pytest.mark.parametrize("restarts", [0, pytest.param(1, marks=pytest.mark.full)])
+async def test_nor_are_they_once_the_logs_of_the_store_have_caught_up(prepared, path, restarts):
+    async with started(path, TINY) as node:
+        await rows_of(node, "CREATE (:A)")
+        await rows_of(node, "MATCH (a:A) RETURN count(*)")
+    older = shutil.copytree(
+        prepared[0], path.with_name("older"), ignore=shutil.ignore_patterns("RESERVE", "columns")
+    )
+    shutil.copytree(path / "columns", older / "columns")
+    for _ in range(restarts):
+        async with started(older, TINY):
+            pass
+    async with started(older, TINY) as node:
+        for _ in range(10):
+            await rows_of(node, "UNWIND range(1, 9) AS n CREATE (:Other)")
+        assert await rows_of(node, "MATCH (a:A) RETURN count(*)") == [[400]]
+
+
 async def test_turning_the_cache_off_deletes_its_files(path):
     assert (path / "columns").stat().st_mode & 0o077 == 0
     async with started(path, 0):
@@ -236,7 +254,7 @@ async def test_a_build_sorts_many_times_the_memory_that_it_takes(tmp_path, monke
     monkeypatch.setattr(external_sort, "BLOCK_BYTES", 32 << 10)
     monkeypatch.setattr(external_sort, "RUN_BYTES", 1 << 20)
     budget = CacheBudget(MemoryBudget(), 1 << 20, 0, ColumnCacheMetrics(), print)
-    files = await SavedGenerations(DiskFolder(tmp_path / "columns"), tuple).create(1, budget)
+    files = await SavedGenerations(DiskFolder(tmp_path / "columns"), tuple, 0).create(1, budget)
     random, vertices, step, width = np.random.default_rng(49), 1_000, 2_000, 400
     ids = random.permutation(vertices).astype(np.uint64) * 7 + 1
     tracemalloc.start()
