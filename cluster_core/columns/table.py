@@ -167,7 +167,8 @@ class Table:
         """The base entities that have had another kind than in the base, other than 0."""
         self._file = file
         self._saved = saved
-        self._saved_end = self.base_end
+        self._run_bounds = [self.base_end]
+        """The first row of each saved run of the tail, and the first unsaved row."""
         self._block_rows = blocks[0]
         self._block_extents = np.stack(blocks[1:], axis=1)
 
@@ -311,15 +312,33 @@ class Table:
 
     async def save_tail(self, end: int) -> None:
         """Write the unsaved rows below ``end``. Raises NoRoom."""
-        first = self._saved_end
-        weights = np.maximum(self.heads.arrays[1][first:end], TRANSFER_BYTES // _SAVED_ROWS)
-        for cut in cuts(weights, iter(lambda: TRANSFER_BYTES, 0)):
-            begin, stop = first + cut.start, first + cut.stop
+        first = self._run_bounds[-1]
+        for cut in cuts(self._weights(first, end), iter(lambda: TRANSFER_BYTES, 0)):
+            kept = self._kept_runs(stop := first + cut.stop)
+            begin = self._run_bounds[kept]
             payloads = b"".join(self._tail_payloads[begin - self.base_end : stop - self.base_end])
             arrays = [it[begin:stop] for it in self._tail_arrays()]
             run = await self._file.save([np.frombuffer(payloads, np.uint8), *arrays])
-            self._saved.tail.append(run)
-            self._saved_end = stop
+            self._saved.tail[kept:], self._run_bounds[kept + 1 :] = [run], [stop]
+
+    def _weights(self, begin: int, end: int) -> Array:
+        weights: Array = np.maximum(self.heads.arrays[1][begin:end], TRANSFER_BYTES // _SAVED_ROWS)
+        return weights
+
+    def _kept_runs(self, end: int) -> int:
+        """Return how many saved runs precede a new one up to ``end``, which absorbs the others.
+
+        Small runs thus double in size. A trickle of writes would otherwise add one with each save,
+        and slow down every save and the next restart.
+        """
+        bounds, kept = self._run_bounds, len(self._run_bounds) - 1
+        while (
+            kept
+            and bounds[kept] - bounds[kept - 1] < 2 * (end - bounds[kept])
+            and self._weights(bounds[kept - 1], end).sum() <= TRANSFER_BYTES
+        ):
+            kept -= 1
+        return kept
 
     async def load_tail(self) -> AsyncGenerator[slice, None]:
         """Restore the saved rows, as :meth:`append` made them. Yield each run of them."""
@@ -340,5 +359,6 @@ class Table:
             has_left = (numbers < self.base_end) & (kinds != before)
             self.left.update(before[has_left].tolist())
             self.relabelled |= dict.fromkeys(numbers[has_left & (kinds != 0)].tolist())
-            self.end = self._saved_end = rows.stop
+            self.end = rows.stop
+            self._run_bounds.append(rows.stop)
             yield rows

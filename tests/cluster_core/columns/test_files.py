@@ -228,6 +228,20 @@ async def test_nor_are_they_once_the_logs_of_the_store_have_caught_up(prepared, 
         assert await rows_of(node, "MATCH (a:A) RETURN count(*)") == [[400]]
 
 
+async def test_a_tail_that_is_saved_row_by_row_has_few_runs(path):
+    total = "MATCH (b:B) RETURN count(*), sum(b.n)"
+    async with started(path, TINY) as node:
+        cache = node.node.statements.columns
+        for number in range(40):
+            await rows_of(node, "CREATE (:B {n: $n})", n=number)
+            expected = await rows_of(node, total)
+            await cache._save(cache._current)
+        assert len(cache.latest.saved.base.vertices.tail) <= 5
+    async with started(path, TINY) as node:
+        assert await rows_of(node, total) == expected
+        assert (node.node.column_metrics.builds, node.node.column_metrics.reopenings) == (1, 1)
+
+
 async def test_turning_the_cache_off_deletes_its_files(path):
     assert (path / "columns").stat().st_mode & 0o077 == 0
     async with started(path, 0):
