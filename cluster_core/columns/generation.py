@@ -399,7 +399,10 @@ class Generation:
             for side, other in [it for it, saved in columns.items() if saved == SavedColumn()]:
                 if (self.vertices if side else self.edges, other) not in self._derived:
                     del columns[side, other]
-        saved = columns.setdefault(key, SavedColumn())
+        saved = SavedColumn()
+        with suppress(UnicodeEncodeError):  # no property has such a name, nor can a manifest
+            name.encode()
+            saved = columns.setdefault(key, saved)
         column = PropertyColumn(self.file, saved, table.base_end, table.capacity)
         await column.load()
         return column

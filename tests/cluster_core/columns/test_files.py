@@ -242,6 +242,12 @@ async def test_a_tail_that_is_saved_row_by_row_has_few_runs(path):
         assert (node.node.column_metrics.builds, node.node.column_metrics.reopenings) == (1, 1)
 
 
+async def test_a_name_that_is_not_unicode_does_not_prevent_a_save(path):
+    async with started(path, TINY) as node:
+        assert await rows_of(node, "MATCH (a:A) RETURN count(a[$name])", name="\ud800") == [[0]]
+    assert DiskFolder(path / "columns").manifest() is not None
+
+
 async def test_turning_the_cache_off_deletes_its_files(path):
     assert (path / "columns").stat().st_mode & 0o077 == 0
     async with started(path, 0):
