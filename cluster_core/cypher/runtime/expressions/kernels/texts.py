@@ -21,6 +21,8 @@ from cluster_core.cypher import regex_match
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.strings import FEW_MAX
+from cluster_core.cypher.runtime.context import BATCH, BatchTooLong
+from cluster_core.cypher.runtime.expressions.kernels.limits import values_max
 from cluster_core.cypher.runtime.expressions.kernels.operands import Table
 from cluster_core.cypher.runtime.expressions.kernels.text_slices import (
     SLICE_BYTES,
@@ -214,7 +216,15 @@ async def _split(call: TextCall, vector: Vector, by: Vector) -> Vector:
 
     if not (separator := _constant(by)):
         raise Declined
-    return await call.mapped([vector], split, growth=_SPLIT_GROWTH)
+    result = await call.mapped([vector], split, growth=_SPLIT_GROWTH)
+    if type(result) is Lists and _has_many_items(result, values_max(call.run)):
+        raise BatchTooLong if len(result) > BATCH else Declined
+    return result
+
+
+def _has_many_items(lists: Lists, most: int) -> bool:
+    """Return True if a short batch of these rows, which may become objects, can exceed ``most``."""
+    return bool(min(BATCH * lists.sizes.max(), len(lists.items)) > most)
 
 
 async def _add(call: TextCall, left: Vector, right: Vector) -> Vector:
