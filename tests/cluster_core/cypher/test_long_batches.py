@@ -13,10 +13,12 @@ from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.runtime.cached import var_length
+from cluster_core.cypher.runtime.context import BATCH
+from cluster_core.cypher.runtime.expressions.kernels import limits
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.operators import aggregation
 from cluster_core.cypher.runtime.operators.accumulators import state_of
-from cluster_core.cypher.runtime.vectors import Lists
+from cluster_core.cypher.runtime.vectors import Lists, Texts
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -212,3 +214,42 @@ async def test_nested_vectors_stay_within_the_memory_limit(node, statement, expe
 async def test_shared_items_count_as_if_they_were_copied(node, statement):
     with pytest.raises(TooLarge):
         await rows_of(node, statement)
+
+
+def conversions(monkeypatch, kind):
+    """Return a list that receives the length of each vector of ``kind`` that becomes objects."""
+    lengths, values = [], kind.values
+    monkeypatch.setattr(kind, "values", lambda it: lengths.append(len(it)) or values(it))
+    return lengths
+
+
+@pytest.mark.parametrize(
+    "mixed",
+    [
+        "CASE WHEN a.key = 0 THEN 1 ELSE [a.key, b.key] END",
+        "coalesce(CASE WHEN a.key > 0 THEN [a.key, b.key] END, 'none')",
+        "[[a.key, b.key], a.key]",
+        "[[a.key, b.key]] + a.key",
+    ],
+)
+async def test_values_of_several_types_become_objects_in_short_batches(node, monkeypatch, mixed):
+    monkeypatch.setattr(limits, "_CONVERTED_MAX", 10_000)
+    lengths = conversions(monkeypatch, Lists)
+    assert await value_of(node, f"{PAIRS} RETURN count({mixed})") == 8_000
+    assert 0 < max(lengths) <= BATCH
+
+
+async def test_an_aggregate_makes_objects_of_lists_in_short_batches(node, monkeypatch):
+    lengths = conversions(monkeypatch, Lists)
+    assert await value_of(node, f"{PAIRS} RETURN max([a.key, b.key])") == [COUNT - 1, 39]
+    assert 0 < max(lengths) <= BATCH
+
+
+@pytest.mark.parametrize("times", [2, 6])
+async def test_a_split_into_very_many_items_makes_no_vector(node, monkeypatch, times):
+    """All its 180,000 items would become objects in one step."""
+    lengths = conversions(monkeypatch, Texts)
+    statement = """MATCH (a:N) WHERE a.key >= 0 UNWIND range(1, $times) AS i
+        WITH split(a.text, 'x') AS items RETURN count(toStringOrNull(items)) + count(items)"""
+    assert await value_of(node, statement, times=times) == COUNT * times
+    assert max(lengths, default=0) < 901 * COUNT

@@ -29,7 +29,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import (
     Plain,
 )
 from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied, temporals
-from cluster_core.cypher.runtime.expressions.kernels.limits import admitted
+from cluster_core.cypher.runtime.expressions.kernels.limits import admitted, require_joinable
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
 from cluster_core.cypher.runtime.vectors import (
     Entities,
@@ -448,6 +448,7 @@ class Parts:
         if len(self._vectors) == 1:
             return self._vectors[0]
         places = np.concatenate(self._places)
+        require_joinable(len(places), self._vectors)
         order = np.empty(len(places), np.int64)
         order[places] = np.arange(len(places))
         return concatenated(self._vectors).take(order)

@@ -185,6 +185,10 @@ class _Accumulators(State):
                 await self._add_runs(
                     groups, first, [it.value for it in others if type(it) is Scalar]
                 )
+            elif is_nested(first) and len(groups) > BATCH:
+                for begin in range(0, len(groups), BATCH):
+                    rows = np.arange(begin, min(begin + BATCH, len(groups)))
+                    await self._add_each(groups.take(rows), [it.take(rows) for it in arguments])
             else:
                 await self._add_each(groups, arguments)
         except CypherError as error:
@@ -380,7 +384,7 @@ class _Collections(_Accumulators):
         if self._parts is None or not is_typed or not is_bounded(self._run, items):
             await self._spill(self._parts or [])
             self._parts = None
-            await self._add_objects(groups, count, items)
+            await super().add(groups, count, arguments)
             return
         order = np.arange(len(groups)) if count == 1 else stable_order(groups, count)
         if (nulls := items.nulls()) is not None:
@@ -396,14 +400,7 @@ class _Collections(_Accumulators):
         while parts:
             groups, items, size_bytes = parts.pop()
             self._keep(-size_bytes)
-            await self._add_objects(groups, int(groups[-1]) + 1, items)
-
-    async def _add_objects(self, groups: Array, count: int, items: Vector) -> None:
-        size = BATCH if is_nested(items) else len(items)
-        for begin in range(0, len(items), size):
-            places = np.arange(begin, min(begin + size, len(items)))
-            some = items if size >= len(items) else items.take(places)
-            await super().add(groups.take(places), count, [some])
+            await super().add(groups, int(groups[-1]) + 1, [items])
 
     async def results(self, begin: int, end: int) -> Vector:
         if not self._parts:

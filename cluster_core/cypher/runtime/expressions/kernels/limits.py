@@ -7,16 +7,36 @@ values are then built as Python objects, which are weighed exactly, and yield in
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Sequence
 from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.runtime.context import BATCH, BatchTooLong, ExecutionContext
-from cluster_core.cypher.runtime.vectors import Lists, Maps, Nodes, Paths, Relationships, Vector
+from cluster_core.cypher.runtime.vectors import (
+    Entities,
+    Lists,
+    Maps,
+    Nodes,
+    Paths,
+    Relationships,
+    Scalar,
+    Temporals,
+    Texts,
+    Vector,
+)
 from cluster_core.cypher.sizes import ITEM_BYTES
 
-__all__ = ["ITEMS_PER_WORK", "admitted", "count_of", "is_bounded", "reserve", "values_max"]
+__all__ = [
+    "ITEMS_PER_WORK",
+    "admitted",
+    "count_of",
+    "is_bounded",
+    "require_joinable",
+    "reserve",
+    "values_max",
+]
 
 ITEMS_PER_WORK: Final = 50
 _VALUES_PER_BATCH_ROW: Final = 10
@@ -26,6 +46,9 @@ _VECTORS_MAX: Final = 256
 """The vectors that one value may consist of. Maps of maps would multiply them."""
 _COUNTS: Final[dict[type, int]] = {Nodes: 2, Relationships: 6}
 """An entity counts as several values, because its objects are larger and take longer to make."""
+_SLOW_TO_CONVERT: Final = (Entities, Lists, Maps, Paths, Temporals, Texts)
+_CONVERTED_MAX: Final = 2 * VECTOR_ROWS
+"""Making objects for so many of their values takes up to 50 ms."""
 
 
 def values_max(run: ExecutionContext) -> int:
@@ -68,6 +91,27 @@ async def reserve(run: ExecutionContext, rows: int, count: int) -> bool:
     run.take(passing=ITEM_BYTES * count)
     await run.spend(count // ITEMS_PER_WORK)
     return True
+
+
+def require_joinable(rows: int, vectors: Sequence[Vector]) -> None:
+    """Raise BatchTooLong if concatenating ``vectors`` for a long batch would make many objects.
+
+    Only vectors of one form stay typed. Others are converted in one step, and are not counted.
+    """
+    if rows <= BATCH:
+        return
+    known = [it for it in vectors if type(it) is not Scalar or it.value not in (None, [])]
+    if len(set(map(_form_of, known))) > 1:
+        slow = (it for it in known if isinstance(it, _SLOW_TO_CONVERT))
+        if sum(map(count_of, slow)) > _CONVERTED_MAX:
+            raise BatchTooLong
+
+
+def _form_of(vector: Vector) -> Hashable:
+    if type(vector) is Temporals:
+        return vector.kind, vector.zone
+    keys = vector.entries if type(vector) is Maps else ()
+    return type(vector), *keys, *map(_form_of, vector.children())
 
 
 def is_bounded(run: ExecutionContext, vector: Vector, times: int = 1) -> bool:

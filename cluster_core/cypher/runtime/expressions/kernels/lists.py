@@ -18,6 +18,7 @@ from cluster_core.cypher.runtime.expressions.kernels.limits import (
     admitted,
     count_of,
     is_bounded,
+    require_joinable,
     reserve,
     values_max,
 )
@@ -118,7 +119,7 @@ def _sized(sizes: Array, nulls: Array | None) -> Array:
 
 
 async def _literal(run: ExecutionContext, *items: Vector) -> Vector | None:
-    rows = len(items[0])
+    require_joinable(rows := len(items[0]), items)
     if not await reserve(run, rows, sum(map(count_of, items))):
         return None
     by_row = np.arange(rows * len(items)).reshape(len(items), rows).T.ravel()
@@ -170,6 +171,7 @@ async def _concatenate(takes_items: bool, run: ExecutionContext, *sides: Vector)
         if (part := await _operand_lists(run, side) if is_list else Lists.singletons(side)) is None:
             return None
         parts.append(part)
+    require_joinable(len(sides[0]), [part.items for part in parts if len(part.items)])
     if not await reserve(run, len(sides[0]), sum(map(count_of, parts))):
         return None
     lists = chained(parts)
