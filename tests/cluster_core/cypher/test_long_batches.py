@@ -163,8 +163,12 @@ async def test_an_aggregation_is_freed_without_the_garbage_collector(node, monke
 
 async def test_an_undirected_search_for_another_node_seeks_no_cycle(node, monkeypatch):
     statement = "MATCH (a:N), (b:Hub) WITH a, b LIMIT 1000 WHERE (a)-[*1..2]-(b) RETURN count(*)"
-    monkeypatch.setattr(var_length, "shortest_cycle", None)
+    sought, cycles = [], var_length.CachedReach._cycles
+    monkeypatch.setattr(
+        var_length.CachedReach, "_cycles", lambda *it: sought.append(len(it[1])) or cycles(*it)
+    )
     assert await value_of(node, statement) == COUNT // 2
+    assert not any(sought)
 
 
 PAIRS = "MATCH (a:N), (b:N) WHERE a.key >= 0 AND b.key < 40"

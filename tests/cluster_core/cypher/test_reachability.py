@@ -3,13 +3,16 @@
 ``KOTOBA_DIFFERENTIAL_SEEDS=1000`` runs more seeds.
 """
 
+import math
 from random import Random
 
 import pytest
 import pytest_asyncio
 
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import store
+from cluster_core.cypher.runtime.cached.var_length import CachedReach
 from tests.cluster_core.cypher.path_patterns import Pattern, random_edges
 from tests.cluster_core.cypher.test_path_patterns_differential import SEEDS, create
 from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
@@ -131,3 +134,42 @@ async def test_searches_agree_with_brute_force(seed, storage, monkeypatch):
             pattern = Pattern(random, edges, selects=False, for_search=True)
             searched += await check(node, pattern, index % 3)
         assert searched > 10
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(SEEDS))
+async def test_cycles_on_arrays_agree_with_those_of_single_rows(seed, monkeypatch):
+    random, found, cycles = Random(seed), set(), CachedReach._cycles
+    edges = [[random.randrange(40), random.randrange(40)] for _ in range(30)]
+    for length in range(1, 8):  # a ring of each length, with a node that only leads to it
+        first = 32 + 8 * length
+        edges += [[first + it, first + (it + 1) % length] for it in range(length)]
+        edges += [[first + 7, first], [first, random.randrange(40)]]
+
+    async def recorded(*arguments):
+        found.update((lengths := await cycles(*arguments)).tolist())
+        return lengths
+
+    monkeypatch.setattr(CachedReach, "_cycles", recorded)
+    async with single_node(ClusterConfig(partition_count=2)) as node:
+        await rows_of(
+            node,
+            """UNWIND range(0, 95) AS k CREATE (n:N {k: k}) WITH collect(n) AS nodes
+            UNWIND $edges AS edge WITH nodes[edge[0]] AS a, nodes[edge[1]] AS b
+            CREATE (a)-[:T {w: a.k % 11}]->(b)""",
+            edges=[random.sample(it, 2) for it in edges],
+        )
+        for most in ("1", "2", "3", "4", "5", "6", ""):
+            before = random.choice(["", "", "-->()"])
+            where = random.choice(["", "WHERE all(it IN r WHERE it.w <> a.k % 7)"])
+            statement = f"""MATCH (a:N){before}-[r*1..{most}]-(b) {where}
+                RETURN a.k AS a, b.k AS b, min(size(r)) ORDER BY a, b"""
+            monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf)
+            expected = await rows_of(node, statement)
+            with monkeypatch.context() as patch:
+                patch.setattr(store, "CACHED_COST_MIN", 0)
+                patch.setattr(store, "PATIENCE_S_MIN", 60)
+                assert await rows_of(node, statement) == expected, statement
+                patch.setattr(GraphView, "sizes", lambda *_: iter(lambda: 7, 0))
+                assert await rows_of(node, statement) == expected, statement
+    assert seed or found >= set(range(7))

@@ -11,16 +11,15 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
-from cluster_core.cypher.runtime.context import BATCH, ExecutionContext
+from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.operators.hops import HopSpec
-from cluster_core.cypher.runtime.paths.reach import shortest_cycle
 from cluster_core.cypher.runtime.pipeline import Batches
 from cluster_core.cypher.runtime.vectors import Lists, Nodes, Numbers, Relationships
 
@@ -30,6 +29,9 @@ _EDGES_PER_BATCH: Final = 200_000
 """The edge numbers in one batch of trails, so that long trails come in short batches."""
 _TRAILS_MIN: Final = 256
 _FRONTIER_BYTES: Final = 16
+_BRANCH_BYTES: Final = 40
+"""A node in the frontier of a search for cycles, and its branch."""
+_NO_CYCLE: Final = 1 << 62
 _VISITED_PER_GROUP: Final = 100_000
 """Searches from several rows run together while they visit fewer nodes than this in all."""
 _GROUP_GROWTH: Final = 4
@@ -210,36 +212,111 @@ class CachedReach(HopStage):
         if way.least == 0 and not self.excludes_start:
             yield owners, starts, 0
         frontier, depth, sizes = [(owners, starts)], 0, self.run.graph.sizes(self.first)
-        with_edges = bool(way.others or way.each)
         while frontier and depth != way.most:
             level, frontier, depth = frontier, [], depth + 1
             for some, nodes in level:
-                for hops in traversal.expand(nodes, sizes, with_edges=with_edges):
-                    await self.run.spend(30 + len(hops.fars) // 20)
-                    of_hops, fars = some.take(hops.owners), hops.fars
-                    if with_edges:
-                        mask = np.ones(len(fars), np.bool_)
-                        await restrict(mask, self.run, self.way, rows, of_hops, hops.edges)
-                        of_hops, fars = of_hops[mask], fars[mask]
-                    if not len(fars):
-                        continue
-                    pairs = pair_keys(of_hops, fars)
-                    _, new = await visited.assign_growing(self.run, pairs, self.keep)
-                    if len(new):
-                        self.keep(_FRONTIER_BYTES * len(new))
-                        frontier.append((of_hops.take(new), fars.take(new)))
-                        yield *frontier[-1], depth
+                async with aclosing(self._steps(rows, traversal, some, nodes, sizes)) as steps:
+                    async for places, fars in steps:
+                        of_hops = some.take(places)
+                        pairs = pair_keys(of_hops, fars)
+                        _, new = await visited.assign_growing(self.run, pairs, self.keep)
+                        if len(new):
+                            self.keep(_FRONTIER_BYTES * len(new))
+                            frontier.append((of_hops.take(new), fars.take(new)))
+                            yield *frontier[-1], depth
         if way.least and way.direction == "both" and not self.excludes_start:
             owners = owners[may_return]
-            lengths = await self._cycles(rows.take(owners))
+            lengths = await self._cycles(rows.take(owners), starts.take(owners), traversal)
             owners = owners[lengths > 0]
             yield owners, starts.take(owners), lengths[lengths > 0]
 
-    async def _cycles(self, rows: ColumnBatch) -> Array:
-        lengths, is_exact = [], self.length is not None
-        for part in rows.slices(BATCH):
-            for row in part.rows():
-                kept_bytes = self.kept_bytes
-                lengths.append(await shortest_cycle(self, self.way, row, is_exact=is_exact))
-                self.keep(kept_bytes - self.kept_bytes)
-        return np.array(lengths, np.int64)
+    async def _steps(
+        self,
+        rows: ColumnBatch,
+        traversal: Traversal,
+        owners: Array,
+        nodes: Array,
+        sizes: Iterator[int],
+    ) -> AsyncGenerator[tuple[Array, Array], None]:
+        """Yield the hops that rows may take from ``nodes``, as indexes into those and far ends."""
+        with_edges = bool(self.way.others or self.way.each)
+        for hops in traversal.expand(nodes, sizes, with_edges=with_edges):
+            await self.run.spend(30 + len(hops.fars) // 20)
+            places, fars = hops.owners, hops.fars
+            if with_edges:
+                mask = np.ones(len(fars), np.bool_)
+                await restrict(mask, self.run, self.way, rows, owners.take(places), hops.edges)
+                places, fars = places[mask], fars[mask]
+            if len(fars):
+                yield places, fars
+
+    async def _cycles(self, rows: ColumnBatch, starts: Array, traversal: Traversal) -> Array:
+        """Return the length of the shortest undirected cycle through each start, or 0 for none."""
+        search, sizes = _CycleSearch(self, starts), self.run.graph.sizes()
+        most = _NO_CYCLE - 1 if self.way.most is None else min(self.way.most, _NO_CYCLE - 1)
+        while 2 * search.depth + 2 < most and (level := search.next_level()):
+            for part in level:
+                steps = self._steps(rows, traversal, part.owners, part.nodes, sizes)
+                async with aclosing(steps):
+                    async for places, fars in steps:
+                        await search.visit(part, places, fars)
+        return np.where(search.lengths <= most, search.lengths, 0)
+
+
+class _Frontier(NamedTuple):
+    owners: Array
+    nodes: Array
+    branches: Array
+
+
+class _CycleSearch:
+    """A breadth-first search for the shortest cycle through each of some nodes.
+
+    A node belongs to the *branch* of the first relationship on the way to it. A cycle closes where
+    two branches meet, so the hops from depth d find the cycles of lengths 2d + 1 and 2d + 2.
+    """
+
+    def __init__(self, stage: HopStage, starts: Array) -> None:
+        self.lengths: Final = np.full(len(starts), _NO_CYCLE)
+        self.depth = -1
+        """That of the level that is being expanded."""
+        self._stage = stage
+        self._starts = starts
+        self._frontier = [_Frontier(np.arange(len(starts)), starts, starts)]
+        self._visited = DenseIds()
+        self._known = 0
+        """The lower ids are those of the present and earlier levels."""
+        self._branch_of = EMPTY
+        self._branch_count = 0
+
+    def next_level(self) -> list[_Frontier]:
+        """Return the nodes that the last level has reached, for the searches without a cycle."""
+        level = [
+            _Frontier(*(it[is_open] for it in part))
+            for part in self._frontier
+            if (is_open := self.lengths.take(part.owners) == _NO_CYCLE).any()
+        ]
+        self._frontier, self._known, self.depth = [], self._visited.count, self.depth + 1
+        return level
+
+    async def visit(self, part: _Frontier, places: Array, fars: Array) -> None:
+        """Follow hops from the nodes at ``places`` of a part of the level."""
+        stage, visited, owners = self._stage, self._visited, part.owners.take(places)
+        is_away = fars != self._starts.take(owners)
+        if self.depth:  # a hop to the start was seen from its other side at depth 0
+            branches = part.branches.take(places)
+        else:
+            self.lengths[owners[~is_away]] = 1
+            branches = self._branch_count + np.arange(len(fars))
+            self._branch_count += len(fars)
+        if not is_away.any():
+            return
+        owners, fars, branches = owners[is_away], fars[is_away], branches[is_away]
+        ids, new = await visited.assign_growing(stage.run, pair_keys(owners, fars), stage.keep)
+        stage.keep(_BRANCH_BYTES * len(new))
+        if len(self._branch_of) < visited.count:
+            self._branch_of = np.resize(self._branch_of, 2 * visited.count)
+        self._branch_of[ids.take(new)] = branches.take(new)
+        meets = self._branch_of.take(ids) != branches
+        np.minimum.at(self.lengths, owners[meets], 2 * self.depth + 1 + (ids[meets] >= self._known))
+        self._frontier.append(_Frontier(owners.take(new), fars.take(new), branches.take(new)))

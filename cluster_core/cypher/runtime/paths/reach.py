@@ -24,7 +24,7 @@ from cluster_core.cypher.runtime.paths.var_length import allowed
 from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
 from cluster_core.cypher.store import Links
 
-__all__ = ["Reach", "RepeatReach", "shortest_cycle"]
+__all__ = ["Reach", "RepeatReach"]
 
 _VISITED_PER_GROUP: Final = 10_000
 """Searches from several rows run together while they visit fewer nodes than this in all."""
@@ -95,7 +95,7 @@ class Reach(Stage):
             return
         if seeks_cycle and way.direction == "both":
             is_exact = self.length is not None
-            if length := await shortest_cycle(self, way, row, is_exact=is_exact):
+            if length := await _shortest_cycle(self, way, row, is_exact=is_exact):
                 yield length, [start]
                 return
         seen.discard(start)
@@ -155,7 +155,7 @@ async def _passing(
     return kept
 
 
-async def shortest_cycle(stage: Stage, way: HopSpec, row: Row, *, is_exact: bool) -> int:
+async def _shortest_cycle(stage: Stage, way: HopSpec, row: Row, *, is_exact: bool) -> int:
     """Return the length of the shortest undirected cycle through the near node, or 0 for none.
 
     On a cycle, two paths meet that start with different relationships. Unless ``is_exact``, the
