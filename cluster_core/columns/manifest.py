@@ -14,7 +14,7 @@ from cluster_core.common.types import Partition, Timestamp
 
 __all__ = ["FORMAT", "Manifest", "SavedBase", "SavedColumn", "SavedGeneration", "SavedTable"]
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 """Raise it when the layout of the manifest or of any extent changes. Other formats are deleted."""
 
 Chunks = dict[int, Extent]

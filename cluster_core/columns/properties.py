@@ -2,12 +2,15 @@
 
 A column is a tagged union, with a type tag and 64 bits for each row. A row is decoded when it is
 first read, so a short statement never pays for a whole column, and one value of another type slows
-down only the batch that it is in. Lists, bytes and long strings are decoded on every read instead,
-because as Python objects they take several times their stored size.
+down only the batch that it is in. Bytes, long strings, and long or mixed lists are decoded on
+every read instead, because as Python objects they take several times their stored size.
 
 Strings are dictionary-encoded until the dictionary has taken its share of the budget. It is then
 *closed*: other strings are ``TEXT``, which is UTF-8 in one block for each chunk of rows, and other
 objects are ``UNCACHED``. A string is thus either always a code or never.
+
+A short list of numbers, booleans or dictionary strings has the tag ``LIST`` plus that of its items,
+which take 64 bits each in the same block as the texts. An empty list has ``LIST + NULL``.
 
 A chunk whose rows are all decoded is *saved* in the data file, after the dictionary entries that it
 uses. From then on it can be evicted and read back, also after a restart, without decoding.
@@ -20,7 +23,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import suppress
 from hashlib import blake2b
-from itertools import repeat
+from itertools import chain, repeat
 from types import NoneType
 from typing import Any, Final
 
@@ -38,6 +41,9 @@ __all__ = [
     "BOOLEAN",
     "FLOAT",
     "INTEGER",
+    "LIST",
+    "LIST_ITEMS_MAX",
+    "LIST_TAGS",
     "NULL",
     "OBJECT",
     "STRING",
@@ -46,13 +52,18 @@ __all__ = [
     "UNCACHED",
     "UNDECODED",
     "PropertyColumn",
+    "list_sizes",
     "text_lengths",
 ]
 
 UNDECODED, NULL, INTEGER, FLOAT, BOOLEAN, STRING, OBJECT, UNCACHED, TEXT = range(9)
+LIST: Final = 16
+LIST_TAGS: Final = range(LIST + NULL, LIST + STRING + 1)
 
 STRING_CHARACTERS_MAX: Final = 1_000
 """Longer strings are ``UNCACHED``."""
+LIST_ITEMS_MAX: Final = 32
+"""So are longer lists, which keeps embeddings out."""
 
 _TAGS: Final = {
     NoneType: NULL,
@@ -60,10 +71,11 @@ _TAGS: Final = {
     float: FLOAT,
     bool: BOOLEAN,
     str: STRING,
-    list: UNCACHED,
+    list: LIST,
     bytes: UNCACHED,
 }
 _VALUE_BYTES: Final = 9
+_ITEM_BYTES: Final = 8
 _STRING_BYTES: Final = 100
 """The dictionary's overhead for a string."""
 _OBJECT_BYTES: Final = 200
@@ -81,6 +93,11 @@ def text_lengths(data: Array) -> Array:
     return data & (1 << _LENGTH_BITS) - 1
 
 
+def list_sizes(data: Array) -> Array:
+    """Return the number of items of each list, given the data of lists. That of a null gives 0."""
+    return text_lengths(data) // _ITEM_BYTES
+
+
 class PropertyColumn:
     """The decoded values of one property. A decoded row never changes.
 
@@ -92,7 +109,7 @@ class PropertyColumn:
         self.tags: Final = Paged(self.pages, 0)
         self.data: Final = Paged(self.pages, 1)
         """An integer, the bits of a float, 0 or 1, an index into the strings or the objects, or the
-        start and the length of a text in its block."""
+        start and the length of a text or a list in its block."""
         self.strings: Final[list[str | None]] = [None]
         self.codes: Final[dict[str, int]] = {}
         self.is_closed = saved.is_closed
@@ -143,15 +160,29 @@ class PropertyColumn:
             tags[tags == OBJECT] = UNCACHED
             texts = (tags == STRING).nonzero()[0]
             tags[[at for at in texts.tolist() if values[at] not in self.codes]] = TEXT
+        lists = (tags == LIST).nonzero()[0]
+        tags[lists] = list(map(self._list_tag, map(values.__getitem__, lists.tolist())))
         tags[~self.undecoded(rows)] = UNDECODED
         all_tags, all_data = self.pages.arrays
         for tag in set(tags.tolist()) - {UNDECODED}:
             chosen = (tags == tag).nonzero()[0]
             all_tags[filled := rows.take(chosen)] = tag
             self._unsaved_bytes += _VALUE_BYTES * len(chosen)
-            if tag not in (NULL, UNCACHED):
+            if tag not in (NULL, UNCACHED, LIST + NULL):
                 some = map(values.__getitem__, chosen.tolist())
                 all_data[filled] = self._encoded(tag, filled, some)
+
+    def _list_tag(self, items: Any) -> int:
+        if not items:
+            return LIST + NULL
+        if len(items) > LIST_ITEMS_MAX or len(set(map(type, items))) > 1:
+            return UNCACHED
+        tag = _TAGS.get(type(items[0]))
+        if tag == STRING and self.is_closed:
+            return LIST + STRING if all(map(self.codes.__contains__, items)) else UNCACHED
+        if tag == STRING:
+            return LIST + STRING if max(map(len, items)) <= STRING_CHARACTERS_MAX else UNCACHED
+        return LIST + tag if tag in (INTEGER, FLOAT, BOOLEAN) else UNCACHED
 
     def _encoded(self, tag: int, rows: Array, values: Iterable[Any]) -> Array:
         if tag == FLOAT:
@@ -162,6 +193,12 @@ class PropertyColumn:
             values = map(self._code_of, values)
         elif tag == TEXT:
             values = map(self._place_of, self._chunks_of(rows).tolist(), map(str.encode, values))
+        elif tag in LIST_TAGS:
+            lists = list(values)
+            items = self._encoded(tag - LIST, EMPTY, chain.from_iterable(lists)).tobytes()
+            ends = (_ITEM_BYTES * np.fromiter(map(len, lists), np.int64).cumsum()).tolist()
+            contents = map(items.__getitem__, map(slice, [0, *ends], ends))
+            values = map(self._place_of, self._chunks_of(rows).tolist(), contents)
         elif tag == OBJECT:
             first = len(self._objects)
             self._objects += values
@@ -254,7 +291,7 @@ class PropertyColumn:
     async def text_blocks(
         self, rows: Array, data: Array
     ) -> AsyncGenerator[tuple[Array, bytes, Array, Array], None]:
-        """Locate ``TEXT`` rows, given their data. They come in ascending order.
+        """Locate texts or non-empty lists, given their data. They come in ascending order.
 
         Yields indexes into ``rows``, their block, and their starts and lengths in it.
         """

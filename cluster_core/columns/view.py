@@ -64,6 +64,9 @@ class Gathered(NamedTuple):
     tags: Array
     rows: Array
 
+    def take(self, chosen: Array) -> Gathered:
+        return Gathered(self.column, self.tags.take(chosen), self.rows.take(chosen))
+
 
 class GraphView:
     """A generation at the snapshot of one statement. Arrays of numbers are int64.

@@ -20,7 +20,7 @@ import numpy as np
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.properties import NULL, TEXT, UNCACHED
+from cluster_core.columns.properties import LIST_TAGS, NULL, TEXT, UNCACHED
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms
@@ -225,7 +225,7 @@ class _ColumnScan:
         column, tags, rows = await view.gather(self._table, view.rows(self._table, numbers), name)
         values, codes, found = list[Value](), np.zeros(len(rows), np.int64), column.data.take(rows)
         for tag in np.bincount(tags).nonzero()[0].tolist():
-            if tag == UNCACHED:
+            if tag == UNCACHED or tag in LIST_TAGS:
                 raise _Unsuitable
             chosen = (tags == tag).nonzero()[0]
             if tag == TEXT:  # few of them repeat

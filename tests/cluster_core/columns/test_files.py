@@ -40,7 +40,8 @@ GRAPH = """
 UNWIND range(0, 399) AS n
 CREATE (a:A {n: n, text: CASE n % 50 WHEN 7 THEN null WHEN 8 THEN '' ELSE 'größe 𝄞 ' + n % 380 END,
              mixed: [n, 'ß' + n, 0.5, true, [n]][n % 5], day: date({year: 2000 + n}),
-             place: point({x: n, y: 1}), v: [n, 1.0]})
+             place: point({x: n, y: 1}), v: [n, 1.0],
+             tags: [null, [], ['é' + n % 9, 'ß'], ['𝄞' + n]][n % 4], ns: range(1, n % 35)})
 CREATE (a)-[:T {w: n % 7}]->(:B {n: n})-[:U]->(a)
 """
 STATEMENTS = [
@@ -52,6 +53,7 @@ STATEMENTS = [
     "MATCH (a:A)-[t:T]->(b:B)-[:U]->(a) RETURN t.w, sum(b.n) ORDER BY t.w",
     "MATCH (b:B)<-[t]-(a) WHERE b.n % 100 = 0 RETURN elementId(startNode(t)), a ORDER BY a.n",
     "MATCH (a:A) RETURN max(vector.similarity.euclidean(a.v, [77.5, 1]))",
+    "MATCH (a:A) RETURN a.tags, a.ns, 'é3' IN a.tags ORDER BY a.n",
 ]
 
 
@@ -136,7 +138,7 @@ async def test_a_reopened_cache_answers_without_a_scan_or_a_read_on_the_event_lo
 
 async def test_a_saved_column_is_not_decoded_again(path, monkeypatch):
     monkeypatch.setattr(properties, "DICTIONARY_SHARE", 1)
-    days = "MATCH (b:B) RETURN sum(b.n), max(b.day), max(b.place.x), max(b.text)"
+    days = "MATCH (b:B) RETURN sum(b.n), max(b.day), max(b.place.x), max(b.text), max(b.tags)"
     async with started(path, 1 << 20) as node:
         await rows_of(node, "MATCH (a:A)-[:T]->(b) SET b += properties(a)")
         node.node.statements.columns._discard()

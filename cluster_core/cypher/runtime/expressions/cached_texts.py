@@ -13,7 +13,7 @@ from cluster_core.columns.view import Gathered
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.vectors import TextBuffer, Texts, arrow
 
-__all__ = ["TEXT_OBJECT_BYTES", "cached_texts", "reserve_texts"]
+__all__ = ["TEXT_OBJECT_BYTES", "cached_texts", "distinct_of", "reserve_texts"]
 
 TEXT_OBJECT_BYTES: Final = 80
 """The overhead of a Python string."""
@@ -37,7 +37,7 @@ async def cached_texts(run: ExecutionContext, gathered: Gathered) -> Texts | Non
         return None
     data, entries = column.data.take(rows), np.zeros(len(rows), np.int64)
     chosen = is_text.nonzero()[0]
-    distinct, firsts, places = _distinct(rows.take(chosen))
+    distinct, firsts, places = distinct_of(rows.take(chosen))
     found = data.take(chosen.take(firsts))
     reserve_texts(run, found, len(rows), _ENTRY_BYTES)
     entries[chosen], buffers, count = places, [], len(distinct)
@@ -47,7 +47,7 @@ async def cached_texts(run: ExecutionContext, gathered: Gathered) -> Texts | Non
             content = np.frombuffer(take_bytes(block, starts, lengths), np.uint8)
             buffers.append(TextBuffer(np.concatenate([[0], lengths.cumsum()]), content))
             await run.spend(len(starts) // 50 + len(content) // _BYTES_PER_WORK)
-    codes, _, places = _distinct(data[is_coded])
+    codes, _, places = distinct_of(data[is_coded])
     entries[is_coded], passing = places + count, run.passing_bytes
     for begin in range(0, len(codes), _ENCODED_AT_A_TIME):
         strings: Any = column.values(STRING, codes[begin : begin + _ENCODED_AT_A_TIME])
@@ -58,7 +58,7 @@ async def cached_texts(run: ExecutionContext, gathered: Gathered) -> Texts | Non
     return Texts(TextBuffer.chained(buffers), entries, nulls if nulls.any() else None)
 
 
-def _distinct(numbers: Array) -> tuple[Array, Array, Array]:
+def distinct_of(numbers: Array) -> tuple[Array, Array, Array]:
     """Return the distinct numbers in order, the first index of each, and each number's place."""
     if (numbers[1:] > numbers[:-1]).all():  # as in a scan
         return numbers, np.arange(len(numbers)), np.arange(len(numbers))

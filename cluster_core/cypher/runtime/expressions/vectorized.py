@@ -16,6 +16,7 @@ from cluster_core.columns.view import Gathered
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext
+from cluster_core.cypher.runtime.expressions.cached_lists import cached_lists, column_vector
 from cluster_core.cypher.runtime.expressions.cached_texts import (
     TEXT_OBJECT_BYTES,
     cached_texts,
@@ -174,7 +175,9 @@ class PropertyRead(Operation):
             name = self.name
             return typed_values([it.properties.get(name) for it in elements])
         gathered = await subject.view.gather(subject.table, subject.rows(), self.name)
-        if (typed := _typed(gathered)) is None and len(subject) >= arrow.ROWS_MIN:
+        if (typed := _typed(gathered)) is None:
+            typed = await cached_lists(run, gathered, gathered.column.data.take(gathered.rows))
+        if typed is None and len(subject) >= arrow.ROWS_MIN:
             typed = await cached_texts(run, gathered)
         return await self._mixed(run, subject, gathered) if typed is None else typed
 
@@ -184,12 +187,17 @@ class PropertyRead(Operation):
         if (tags == properties.OBJECT).all():
             return Objects(column.values(properties.OBJECT, data))
         values: list[Datum] = [None] * len(rows)
+        passing = run.passing_bytes
         for tag in np.bincount(tags).nonzero()[0].tolist():
             chosen = (tags == tag).nonzero()[0]
             found: list[Datum] = []
-            if tag == properties.UNCACHED:
-                passing = run.passing_bytes
-                runs = subject.view.decoded(subject.table, rows.take(chosen))
+            is_list, part = tag in properties.LIST_TAGS, gathered.take(chosen)
+            if is_list and (lists := await cached_lists(run, part, data.take(chosen))):
+                run.require_short(len(rows), passing)
+                found = lists.values()
+                await run.spend(len(chosen) // 2)
+            elif is_list or tag == properties.UNCACHED:
+                runs = subject.view.decoded(subject.table, part.rows)
                 async with aclosing(runs):
                     async for _, decoded in runs:
                         found += (some := [it[self.name] for it in decoded])
@@ -197,7 +205,7 @@ class PropertyRead(Operation):
                         run.require_short(len(rows), passing)
             elif tag == properties.TEXT:
                 reserve_texts(run, data.take(chosen), len(rows), TEXT_OBJECT_BYTES)
-                found += await subject.view.texts(column, rows.take(chosen), data.take(chosen))
+                found += await subject.view.texts(column, part.rows, data.take(chosen))
             elif tag != properties.NULL:
                 found = column.values(tag, data.take(chosen))
             for index, value in zip(chosen.tolist(), found, strict=False):
@@ -284,12 +292,7 @@ def _typed(gathered: Gathered) -> Vector | None:
         nulls = tags == properties.NULL
         if not (nulls | (tags == tag)).all():
             return None
-    data = column.data.take(rows)
-    if tag == properties.STRING:
-        return Strings(data, column.strings, column.codes)
-    if tag == properties.FLOAT:
-        return Numbers(data.view(np.float64), nulls)
-    return Numbers(data != 0 if tag == properties.BOOLEAN else data, nulls)
+    return column_vector(column, tag, column.data.take(rows), nulls)
 
 
 def _temporals(gathered: Gathered, highest: int) -> Temporals | None:
