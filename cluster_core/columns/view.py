@@ -38,7 +38,7 @@ from cluster_core.columns.value_index import IndexPart, ValueIndex
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.model.blocks import decode_all_properties
 from cluster_core.graph.model.entities import Vertex
-from cluster_core.graph.model.records import all_properties, decode_record
+from cluster_core.graph.model.records import all_properties, decode_records
 from cluster_core.graph.model.values import Value
 
 __all__ = ["Gathered", "GraphView"]
@@ -316,7 +316,7 @@ class GraphView:
         self.scanned += len(rows)
         written = table.written.take(rows).tolist()
         payloads = [payload async for _, some in table.payloads(rows) for payload in some]
-        return cast("list[Vertex]", list(map(decode_record, table.ids(numbers), written, payloads)))
+        return cast("list[Vertex]", decode_records(table.ids(numbers), written, payloads))
 
     # Value indexes.
 

@@ -136,6 +136,9 @@ def weight(value: Datum) -> int:
     if kind is dict and len(value) <= _FLAT_ENTRIES_MAX and (flat := _flat_weight(value)):
         require_room(flat)
         return flat
+    if kind is list and len(value) <= _FLAT_ENTRIES_MAX and (flat := _flat_list_weight(value)):
+        require_room(flat)
+        return flat
     total, level = ITEM_BYTES, [value]
     for _ in range(DEPTH_MAX):
         total += ITEM_BYTES * sum(map(len, level))
@@ -178,6 +181,17 @@ def _flat_weight(entries: dict[str, Datum]) -> int:
                 return 0
             total += len(value)
         total += len(key)
+    return total
+
+
+def _flat_list_weight(items: list[Datum]) -> int:
+    """Like :func:`_flat_weight`, for a list."""
+    total = ITEM_BYTES * (1 + len(items))
+    for item in items:
+        if (kind := type(item)) is str and item.isascii():
+            total += len(item)
+        elif kind in _NESTING or kind in _TEXTS:
+            return 0
     return total
 
 

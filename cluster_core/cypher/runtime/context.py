@@ -282,7 +282,14 @@ class ExecutionContext:
 
 def size_of(element: Element) -> int:
     """Return the approximate size in bytes, including the properties if they are loaded."""
-    return _ELEMENT_BYTES + sum(map(weight, (element.properties or {}).values()))
+    values = (element.properties or {}).values()
+    size = _ELEMENT_BYTES + ITEM_BYTES * len(values)
+    for value in values:  # hot path: calls are avoided for the usual values
+        if type(value) is str and value.isascii():
+            size += len(value)
+        elif type(value) in BULKY:
+            size += weight(value) - ITEM_BYTES
+    return size
 
 
 def emptying(items: list[Any], step: int = 1) -> Iterator[None]:

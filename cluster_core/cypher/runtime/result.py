@@ -14,12 +14,13 @@ from cluster_core.cypher.runtime.context import (
     size_of,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES, text_bytes
-from cluster_core.cypher.values import Element
+from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 
 __all__ = ["ResultBuffer"]
 
 _SMALL: Final = frozenset((type(None), bool, int, float))
+_ELEMENTS: Final = frozenset((Node, Relationship))
 PART_BYTES: Final = 1 << 20
 """A part of a streamed result takes no further batch once it has this size."""
 
@@ -81,7 +82,9 @@ class ResultBuffer:
             size = ITEM_BYTES * len(row)
             elements: list[Element] = []
             for value in row:
-                if type(value) not in _SMALL:
+                if type(value) in _ELEMENTS:
+                    elements.append(value)
+                elif type(value) not in _SMALL:
                     size += (own := run.handle(value)) - ITEM_BYTES
                     if type(value) in WITH_ELEMENTS:
                         elements += elements_in(value)
@@ -92,11 +95,17 @@ class ResultBuffer:
                 break
             weighed.append((size, elements))
         await run.load(element for _, elements in weighed for element in elements)
+        sizes: dict[int, int] = {}  # the objects of one element share its properties
         for count, (size, elements) in enumerate(weighed):
             self._bytes += size
             for element in elements:
-                self._bytes += size_of(element)
-                await run.spend(2 + len(element.properties or ()) // 4)
+                if (key := id(element.properties)) not in sizes:
+                    sizes[key] = size_of(element)
+                    run.work += 1 + len(element.properties or ()) // 4
+                self._bytes += sizes[key]
+                run.work += 1
+                if run.work > PAUSE_AFTER:
+                    await run.pause()
             if self._bytes > run.limits.query_bytes_max:
                 return count
         return len(weighed)

@@ -1,5 +1,7 @@
 """Tests that memory limits count the bytes of a string, not its characters."""
 
+from random import Random
+
 import msgspec
 import pytest
 
@@ -18,6 +20,14 @@ def test_scalars_weigh_the_same_together_and_other_values_are_left_to_be_weighed
     assert sizes.scalars_weight(scalars) == sum(map(sizes.weight, scalars))
     for other in (EMOJI, b"x", [1], {"a": 1}):
         assert sizes.scalars_weight([*scalars, other]) is None
+
+
+def test_a_short_list_weighs_what_the_general_traversal_finds(monkeypatch):
+    random, items = Random(49), [1, 2.5, True, None, "", "text", EMOJI, b"x", [1], {"a": 1}]
+    lists = [random.choices(items, k=random.randrange(5)) for _ in range(200)]
+    weights = list(map(sizes.weight, lists))
+    monkeypatch.setattr(sizes, "_FLAT_ENTRIES_MAX", -1)
+    assert weights == list(map(sizes.weight, lists))
 
 
 @pytest.mark.parametrize(("last", "width"), [("x", 1), ("é", 1), ("語", 2), (EMOJI, 4)])

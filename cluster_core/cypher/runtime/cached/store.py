@@ -14,6 +14,7 @@ from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.runtime.vectors import Relationships
 from cluster_core.cypher.store import Links, Store
 from cluster_core.cypher.values import Element, Node
+from cluster_core.graph.model.entities import Vertex
 from cluster_core.scan.plan import Direction
 
 __all__ = ["CachedStore"]
@@ -68,11 +69,15 @@ class CachedStore:
     async def load(self, elements: Iterable[Element]) -> None:
         view = self._view
         unloaded = [it for it in elements if it.properties is None]
+        known: dict[EntityId, Vertex] = {}  # after a join, many rows have the same node
         for nodes in batched([it for it in unloaded if type(it) is Node], _RECORDS_AT_A_TIME):
-            numbers = view.generation.numbers_of(it.id for it in nodes)
-            if (records := await view.records(numbers, _LOADED_BYTES_MAX)) is not None:
-                for node, record in zip(nodes, records, strict=True):
-                    node.read(record)
-                await view.spend(_RECORD_WORK * len(nodes))
+            if ids := list(dict.fromkeys(it.id for it in nodes if it.id not in known)):
+                records = await view.records(view.generation.numbers_of(ids), _LOADED_BYTES_MAX)
+                if records is None:
+                    continue
+                known.update(zip(ids, records, strict=True))
+            for node in nodes:
+                node.read(known[node.id])
+            await view.spend(_RECORD_WORK * len(ids) + len(nodes) // 2)
         if rest := [it for it in unloaded if it.properties is None]:
             await self._store.load(rest)
