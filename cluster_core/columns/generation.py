@@ -27,7 +27,7 @@ from cluster_core.columns.arrays import Array, Postings, gather
 from cluster_core.columns.data_file import DataFile, NoRoom
 from cluster_core.columns.manifest import SavedColumn, SavedGeneration
 from cluster_core.columns.pages import Paged, Pages, Pin
-from cluster_core.columns.properties import PropertyColumn
+from cluster_core.columns.properties import PropertyColumn, forget_oversized
 from cluster_core.columns.similarity import Similarity
 from cluster_core.columns.statistics import CacheStatistics, EdgeEnds
 from cluster_core.columns.table import Table
@@ -161,6 +161,7 @@ class Generation:
     @classmethod
     async def open(cls, file: DataFile, saved: SavedGeneration) -> Generation:
         """Return a generation with its saved tail. Raises CacheFailed."""
+        forget_oversized(saved, file.budget.bytes_max)
         base, tables = saved.base, []
         for table in (base.vertices, base.edges):
             blocks, of_vertices = await file.load(table.blocks), table is base.vertices

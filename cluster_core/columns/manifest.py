@@ -39,6 +39,8 @@ class SavedColumn(msgspec.Struct):
     objects: list[Extent] = []
     is_closed: bool = False
     """The dictionary takes no more strings."""
+    dictionary_bytes: int = 0
+    """The memory that the strings and the objects take once they are loaded."""
 
 
 class SavedBase(msgspec.Struct):

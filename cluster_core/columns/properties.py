@@ -32,7 +32,7 @@ import numpy as np
 from cluster_core.columns import pages, ticks
 from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.data_file import DataFile, Extent, NoRoom
-from cluster_core.columns.manifest import SavedColumn
+from cluster_core.columns.manifest import SavedColumn, SavedGeneration
 from cluster_core.columns.pages import Paged, Pages
 from cluster_core.graph.model.blocks import decode_properties, encode_properties
 from cluster_core.graph.model.values import Value
@@ -52,6 +52,7 @@ __all__ = [
     "UNCACHED",
     "UNDECODED",
     "PropertyColumn",
+    "forget_oversized",
     "list_sizes",
     "text_lengths",
 ]
@@ -81,6 +82,8 @@ _STRING_BYTES: Final = 100
 _OBJECT_BYTES: Final = 200
 DICTIONARY_SHARE: Final = 4
 """The strings and objects of a column may take the budget divided by this."""
+OVERSHOOT_BYTES: Final = 4 << 20
+"""A dictionary is closed only between runs of rows, and so may exceed its share a little."""
 _LENGTH_BITS: Final = 12
 """Enough for the UTF-8 of ``STRING_CHARACTERS_MAX`` characters."""
 _SAVED_VALUES: Final = 2_000
@@ -96,6 +99,18 @@ def text_lengths(data: Array) -> Array:
 def list_sizes(data: Array) -> Array:
     """Return the number of items of each list, given the data of lists. That of a null gives 0."""
     return text_lengths(data) // _ITEM_BYTES
+
+
+def forget_oversized(saved: SavedGeneration, bytes_max: int) -> None:
+    """Remove the columns whose dictionaries were filled under a larger budget than ``bytes_max``.
+
+    Each statement would load such a dictionary again. Value indexes have its codes, so the derived
+    structures go too.
+    """
+    limit = bytes_max // DICTIONARY_SHARE + OVERSHOOT_BYTES
+    for key in [key for key, column in saved.columns.items() if column.dictionary_bytes > limit]:
+        del saved.columns[key]
+        saved.structures.clear()
 
 
 class PropertyColumn:
@@ -252,6 +267,7 @@ class PropertyColumn:
         ]
         async with self._saving:
             is_closed, counts = self.is_closed, self._saved_counts
+            self._saved.dictionary_bytes = self._dictionary_bytes
             for at, (values, extents) in enumerate(lists):
                 end = len(values)
                 while counts[at] < end:

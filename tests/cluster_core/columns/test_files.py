@@ -152,6 +152,24 @@ async def test_a_saved_column_is_not_decoded_again(path, monkeypatch):
     assert len(decoded) < 64  # a chunk that the other label has most of
 
 
+async def test_a_dictionary_that_exceeds_a_lowered_budget_is_not_loaded(
+    prepared, path, monkeypatch
+):
+    def strings_in(node):
+        column = node.node.statements.columns._budget.current.saved.columns[True, "text"]
+        return sum(extent.size for extent in column.strings)
+
+    monkeypatch.setattr(properties, "OVERSHOOT_BYTES", 0)
+    shutil.rmtree(data_file(path).parent)
+    async with started(path, 1 << 20) as node:
+        assert await answers(node) == prepared[1]
+        before = strings_in(node)
+    async with started(path, TINY) as node:
+        assert await answers(node) == prepared[1]
+        assert node.node.column_metrics.reopenings == 1
+        assert strings_in(node) < before / 2
+
+
 def flip_bits(file):
     content, random = bytearray(file.read_bytes()), Random(49)
     for _ in range(200):
