@@ -136,6 +136,10 @@ class DataFile:
         """Make the extents durable. This blocks."""
         self._file.sync()
 
+    async def is_removed(self) -> bool:
+        """Return True if the file has been deleted. It can still be read, but not reopened."""
+        return await self._folder.reading(self._file.is_removed)
+
     async def save(self, arrays: Iterable[Array]) -> list[SavedArray]:
         """Write arrays of one dimension, which must not change meanwhile. Raises NoRoom."""
         saved = []

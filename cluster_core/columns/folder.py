@@ -41,6 +41,9 @@ class File(Protocol):
 
     def sync(self) -> None: ...
 
+    def is_removed(self) -> bool:
+        """Return True if the file has lost its name."""
+
 
 class Folder(ABC):
     @abstractmethod
@@ -102,6 +105,12 @@ class _DiskFile:
         if self._unsynced_bytes:
             self._unsynced_bytes = 0
             os.fsync(self._descriptor)
+
+    def is_removed(self) -> bool:
+        try:
+            return os.fstat(self._descriptor).st_nlink == 0
+        except OSError:
+            return True
 
 
 def _close(descriptor: int) -> None:
@@ -177,6 +186,9 @@ class MemoryFile:
 
     def sync(self) -> None:
         """Memory has no cache to flush."""
+
+    def is_removed(self) -> bool:
+        return False
 
 
 class MemoryFolder(Folder):

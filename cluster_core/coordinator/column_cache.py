@@ -446,6 +446,9 @@ class ColumnCache:
                 is_behind = point.timestamp > current.generation.watermark
                 if is_behind and self._valid() is current and self._advancing is None:
                     await asyncio.wait([self._start_advancing(current, point)])
+            if await current.generation.file.is_removed() and self._valid() is current:
+                log.warning("the file of the column cache was deleted; it is written again")
+                self.build(current.point)
         has_grown = current.generation.file.end != current.saved_end
         if is_due or (has_grown and now >= self._saved_at + SAVE_DERIVED_S):
             await self._save(current)

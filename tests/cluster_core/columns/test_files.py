@@ -31,6 +31,7 @@ from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.runtime.expressions import cached_texts
+from tests.app.peers.nodes import until
 from tests.cluster_core.cypher.town import rows_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
@@ -266,6 +267,18 @@ async def test_a_name_that_is_not_unicode_does_not_prevent_a_save(path):
     async with started(path, TINY) as node:
         assert await rows_of(node, "MATCH (a:A) RETURN count(a[$name])", name="\ud800") == [[0]]
     assert DiskFolder(path / "columns").manifest() is not None
+
+
+async def test_files_that_are_deleted_under_a_server_are_written_again(prepared, path, monkeypatch):
+    monkeypatch.setattr(column_cache, "SAVE_S", 0)
+    async with started(path, TINY) as node:
+        assert await answers(node) == prepared[1]
+        shutil.rmtree(data_file(path).parent)
+        await until(lambda: node.node.column_metrics.builds == 2)
+        assert await answers(node) == prepared[1]
+    async with started(path, TINY) as node:
+        assert await answers(node) == prepared[1]
+        assert node.node.column_metrics.reopenings == 1
 
 
 async def test_turning_the_cache_off_deletes_its_files(path):
