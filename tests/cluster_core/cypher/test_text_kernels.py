@@ -199,10 +199,10 @@ async def test_arrow_gets_short_slices_whose_output_is_counted_first(monkeypatch
         assert result.nbytes <= counted
         return result
 
-    inputs = Texts(TextBuffer.of([" " * 1_000] * 700), np.arange(700))
+    inputs = Texts(TextBuffer.of([" " * 1_000] * 450), np.arange(450))
     monkeypatch.setattr(arrow, "call", checked)
-    lists = await kernels.applied(run, kernels.named("split"), [inputs, Scalar(" ", 700)])
-    assert lists.sizes.tolist() == [1_001] * 700
+    lists = await kernels.applied(run, kernels.named("split"), [inputs, Scalar(" ", 450)])
+    assert lists.sizes.tolist() == [1_001] * 450
     assert len(calls) > 1
     assert max(calls) <= text_slices.SLICE_BYTES
     assert run.passing_bytes >= lists.items.buffer.size_bytes

@@ -129,10 +129,10 @@ async def test_large_records_shorten_only_the_batches_of_statements_that_read_th
     node, monkeypatch, read, sizes
 ) -> None:
     monkeypatch.setattr(builder, "_batch_rows", lambda _: 10)
-    await node.execute_cypher("UNWIND range(1, 200) AS n CREATE (:Item {n: 3, v: [n, n, n]})")
+    await node.execute_cypher("UNWIND range(1, 200) AS n CREATE (:Item {n: 40, v: range(1, 40)})")
     batches, gather = [], GraphView.gather
     monkeypatch.setattr(GraphView, "gather", lambda *it: batches.append(len(it[2])) or gather(*it))
-    assert (await node.execute_cypher(f"MATCH (i:Item) RETURN sum({read})")).rows == [[600]]
+    assert (await node.execute_cypher(f"MATCH (i:Item) RETURN sum({read})")).rows == [[8_000]]
     assert batches == sizes
 
 
@@ -141,7 +141,7 @@ async def test_damage_under_a_stream_ends_it_with_an_error_and_not_with_wrong_ro
 ) -> None:
     monkeypatch.setattr(builder, "_batch_rows", lambda _: 500)
     monkeypatch.setattr("cluster_core.cypher.runtime.result.PART_BYTES", 1_000)
-    await node.execute_cypher("UNWIND range(1, 3000) AS n CREATE (:Item {v: [n]})")
+    await node.execute_cypher("UNWIND range(1, 3000) AS n CREATE (:Item {v: range(n, n + 40)})")
     statement = "MATCH (i:Item) RETURN i.v[0]"
     part = await node.execute_cypher(statement, stream=True)
     cached = cache_of(node).latest
