@@ -103,7 +103,7 @@ class CacheBudget:
         if self.size_bytes > size_bytes:
             self._give_up(size_bytes)
 
-    # What `kotoba issues` reports.
+    # Shortage reports for `kotoba issues`.
 
     def count_read(self, size_bytes: int, *, is_repeated: bool) -> None:
         self._metrics.read_bytes += size_bytes

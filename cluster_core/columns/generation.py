@@ -49,7 +49,7 @@ _STREAM_SHARE: Final = 4
 _PRELOADED_BLOCKS: Final = 16
 _FILE_GROWTH: Final = 8
 _FILE_BYTES_MIN: Final = 64 << 20
-"""What is derived is saved only until the file has so many times the base's size, plus this."""
+"""The data file's size limit is ``_FILE_GROWTH`` times the size of the base, plus this."""
 DERIVED_MAX: Final = 2_000
 """Statements choose the names of derived structures, and an empty one counts as no memory."""
 INDEX_MISSES: Final = 8

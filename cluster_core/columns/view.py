@@ -95,7 +95,7 @@ class GraphView:
         """The number of entities and adjacency entries read so far."""
         self.held: Final[set[Hashable]] = set()
         self.offered_bytes = math.inf
-        """What the statement could read from the file in the time that it takes on the store."""
+        """The bytes that could be read from the file in the statement's time on the store."""
         self._batch_rows_max = VECTOR_ROWS
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}

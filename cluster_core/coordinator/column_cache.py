@@ -107,7 +107,7 @@ class _Superseded(Exception):
 
 
 class History(NamedTuple):
-    """What a server knows of changes to its history that the change log does not have."""
+    """Counters of the changes to history that bypass the change log, such as a restore."""
 
     epoch: Callable[[], int]
     """That of :class:`ChangeCursor`."""

@@ -184,7 +184,7 @@ def revives_an_edge(patch: pytest.MonkeyPatch) -> None:
 
 
 def trusts_its_files(patch: pytest.MonkeyPatch) -> None:
-    """What is read from a file of the cache is not verified."""
+    """Extents of the cache's data file are used without checking their checksums."""
     patch.setattr(DataFile, "_verified", lambda _, extent, read: read.ljust(extent.size, b"\0"))
 
 

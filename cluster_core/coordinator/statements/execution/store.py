@@ -88,7 +88,7 @@ speculatively, and searches in all partitions where lookups by key might have in
 COST_S: Final = 3e-6
 """The time that a unit of the optimizer's cost takes on the store, in a typical scan or join."""
 COST_BYTES: Final = 3_000
-"""What the cache reads from its files in that time."""
+"""The bytes that the cache reads from its files in the time of one unit of cost."""
 OFFERED_BYTES_MIN: Final = 4 << 20
 """Even the shortest statement reads back an evicted structure of this size."""
 PATIENCE_S_MIN: Final = 0.05

@@ -32,7 +32,7 @@ class Materialize(BlockingStage):
     unused: frozenset[int]
     """The slots that no later clause reads."""
     is_batched: bool
-    """The rows go to other transactions, which read their elements anew."""
+    """True for ``IN TRANSACTIONS``, where each batch loads its own elements."""
 
     async def accept(self, batch: Batch) -> Batches:
         columns = batch.columnar()

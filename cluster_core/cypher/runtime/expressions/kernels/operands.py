@@ -1,4 +1,4 @@
-"""What all kernels share: their signature, and numeric operands."""
+"""The signature of a kernel, and its numeric operands."""
 
 from __future__ import annotations
 

@@ -114,8 +114,9 @@ async def _in_zone(
 
 
 async def _offsets(run: ExecutionContext, utc_s: Array, zone: str) -> Array:
-    """Look offsets up at both ends of each day, and for each row only on a day when they differ.
+    """Return the UTC offset of ``zone`` at each instant.
 
+    Offsets are looked up at both ends of each day, and row by row only on a day with a transition.
     No zone has changed its offset and changed it back within one day.
     """
 
