@@ -137,10 +137,10 @@ async def test_light_rows_share_one_pipeline_and_an_empty_input_aggregates(node,
 
 
 async def test_a_limit_still_ends_a_huge_expansion_early(node, attempts):
-    """Each row has 24 million paths."""
+    """Each row has 24 million paths. A longer pattern could be planned as a scan: no group."""
     statement = """UNWIND range(1, 4) AS i MATCH (a:Dense) CALL (a) {
-        MATCH (a)-[:ALL]->()-[:ALL]->(b) WITH b MATCH (b)-[:ALL]->()-[:ALL]->(c) WITH c
-        MATCH (c)-[:ALL]->(d) RETURN d LIMIT 2 } RETURN count(d.k)"""
+        MATCH (a)-[:ALL]->(b) WITH b MATCH (b)-[:ALL]->(c) WITH c MATCH (c)-[:ALL]->(d) WITH d
+        MATCH (d)-[:ALL]->(e) WITH e MATCH (e)-[:ALL]->(f) RETURN f LIMIT 2 } RETURN count(f.k)"""
     assert await rows_of(node, statement) == [[240]]
     assert [is_done for _, is_done in attempts] == [False] * len(attempts)
     assert 0 < len(attempts) < 10
