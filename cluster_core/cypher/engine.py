@@ -191,7 +191,7 @@ class _QueryProgram:
         """Yield the parts of the result. Without ``stream`` there is only one."""
         run.profile = {} if self._mode == "profile" else None
         slots = list(self._query.columns.values())
-        result = ResultBuffer(run, slots, may_be_cut=self.access == "read")
+        result = ResultBuffer(run, len(slots), may_be_cut=self.access == "read")
 
         def part(*, has_more: bool) -> Table:
             rows, size = result.take()

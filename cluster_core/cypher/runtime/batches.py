@@ -208,6 +208,16 @@ class ColumnBatch(Batch):
         copy._pending = {slot: self._pending[slot] for slot in kept if slot in self._pending}
         return copy
 
+    def projected(self, slots: Sequence[int]) -> ColumnBatch:
+        """Return a copy whose slot ``i`` is slot ``slots[i]`` of this batch."""
+        copy = ColumnBatch(self._length, len(slots), {})
+        for place, slot in enumerate(slots):
+            if slot in self._pending:
+                copy._pending[place] = self._pending[slot]
+            elif slot in self._columns:
+                copy._columns[place] = self._columns[slot]
+        return copy
+
     def rows(self) -> Rows:
         """Return new rows. Changing them does not change the batch."""
         columns: list[Sequence[object] | Iterator[None]] = [repeat(None)] * self.width

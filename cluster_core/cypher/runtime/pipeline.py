@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import weakref
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -291,15 +291,16 @@ Pipeline: TypeAlias = Sequence[Operator]
 
 
 async def flow(
-    pipeline: Pipeline, run: ExecutionContext, rows: Rows, wanted: Collection[int] | None = None
+    pipeline: Pipeline, run: ExecutionContext, rows: Rows, wanted: Sequence[int] | None = None
 ) -> AsyncGenerator[Rows, None]:
-    """Like :func:`flow_batches`, for rows. Slots other than the ``wanted`` ones may be null."""
+    """Like :func:`flow_batches`, for rows. With ``wanted``, a row has just those slots' values."""
     async with aclosing(flow_batches(pipeline, run, RowBatch(rows))) as batches:
         async for batch in batches:
             if not isinstance(batch, ColumnBatch):
-                yield batch.rows()
+                rows = batch.rows()
+                yield rows if wanted is None else [[row[slot] for slot in wanted] for row in rows]
                 continue
-            for part in batch.only(wanted).slices(BATCH):
+            for part in (batch if wanted is None else batch.projected(wanted)).slices(BATCH):
                 yield part.rows()
                 await run.spend(len(part))
 

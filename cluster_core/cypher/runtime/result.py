@@ -26,9 +26,9 @@ PART_BYTES: Final = 1 << 20
 
 
 class ResultBuffer:
-    def __init__(self, run: ExecutionContext, slots: list[int], *, may_be_cut: bool) -> None:
+    def __init__(self, run: ExecutionContext, width: int, *, may_be_cut: bool) -> None:
         self._run = run
-        self._slots = slots
+        self._width = width
         self._may_be_cut = may_be_cut
         self._bytes = 0
         self.rows: Rows = []
@@ -42,21 +42,19 @@ class ResultBuffer:
         self.taken += len(part[0])
         return part
 
-    async def fill(self, batch: Rows) -> Rows:
+    async def fill(self, rows: Rows) -> Rows:
         """Add rows to a part of a streamed result, and return those that belong to the next."""
         if self._bytes >= PART_BYTES:
-            return batch
-        rows = [[row[slot] for slot in self._slots] for row in batch]
+            return rows
         fitting = await self._weighed(rows)
         self.rows += rows[:fitting]
         if not self.rows:
             limit = self._run.limits.query_bytes_max
             raise TooLarge.beyond("query_bytes_max", limit, "a row is too large: return less")
-        return batch[fitting:]
+        return rows[fitting:]
 
-    async def add(self, batch: Rows) -> bool:
+    async def add(self, rows: Rows) -> bool:
         """Add rows. When full, return False, or raise TooLarge if the statement writes."""
-        rows = [[row[slot] for slot in self._slots] for row in batch]
         fitting = await self._weighed(rows)
         self.rows += rows[:fitting]
         if fitting == len(rows):
@@ -71,7 +69,7 @@ class ResultBuffer:
         """Load the rows' elements, and return the number of rows that fit."""
         run, room = self._run, self._run.limits.query_bytes_max - self._bytes
         if _SMALL.issuperset(map(type, chain.from_iterable(rows))):
-            fitting = min(len(rows), room // (each := ITEM_BYTES * len(self._slots)))
+            fitting = min(len(rows), room // (each := ITEM_BYTES * self._width))
             self._bytes += fitting * each
             return fitting
         if (size := _plain_bytes(rows)) is not None and size <= room:

@@ -64,10 +64,7 @@ class Step:
         await run.spend(READ_WORK + len(rows))
         async with aclosing(flow(self.pipeline, run, rows, (tag, far, *slots))) as batches:
             async for batch in batches:
-                yield [
-                    (row[tag], row[far].id, tuple([_edge_of(row[slot]) for slot in slots]))
-                    for row in batch
-                ]
+                yield [(row[0], row[1].id, tuple(map(_edge_of, row[2:]))) for row in batch]
                 await run.spend(len(batch) * (2 + len(slots)))
 
 
