@@ -212,6 +212,7 @@ class BlockingStage(Stage):
                 if child not in self._children:
                     self._children.add(child)
                     held.append(child)
+                    self.keep(vector.growth_bytes)
         self.keep(sum(vector.size_bytes for vector in held))
         for objects in filter(None, (vector.objects() for vector in held)):
             for values in batched(objects):

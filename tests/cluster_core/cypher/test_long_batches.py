@@ -6,6 +6,7 @@ import gc
 import threading
 import weakref
 
+import numpy as np
 import pytest
 import pytest_asyncio
 
@@ -18,7 +19,7 @@ from cluster_core.cypher.runtime.expressions.kernels import limits
 from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.operators import aggregation
 from cluster_core.cypher.runtime.operators.accumulators import state_of
-from cluster_core.cypher.runtime.vectors import Lists, Texts
+from cluster_core.cypher.runtime.vectors import Lists, Numbers, Texts
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -257,3 +258,22 @@ async def test_a_split_into_very_many_items_makes_no_vector(node, monkeypatch, t
         WITH split(a.text, 'x') AS items RETURN count(toStringOrNull(items)) + count(items)"""
     assert await value_of(node, statement, times=times) == COUNT * times
     assert max(lengths, default=0) < 901 * COUNT
+
+
+async def test_a_few_rows_do_not_keep_the_converted_lists_of_all_alive():
+    origin = Lists.of(Numbers(np.arange(2_000)), np.full(100, 20))
+    few, lists = origin.take(np.array([3, 4])), origin.values()
+    assert few.values()[0] is lists[3]
+    dropped, kept = lists[50], lists[3]
+    del origin, lists
+    assert not gc.get_referrers(dropped)
+    assert few.take(np.array([0, 0, 0])).values()[0] is few.values()[0] == kept
+
+
+async def test_a_sort_counts_the_objects_that_its_long_lists_may_become(node):
+    """They are made once for all rows that repeat them, and so last as long as the sort."""
+    statement = f"""{PAIRS} WITH a.key * 40 + b.key AS key WITH key, range(key, key + $last) AS list
+        ORDER BY key RETURN sum(apoc.coll.max(list) - key)"""
+    assert await value_of(node, statement, last=19) == 8_000 * 19
+    with pytest.raises(TooLarge, match="cypher_memory_bytes_max"):
+        await rows_of(node, statement, last=79)

@@ -10,7 +10,6 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.cypher.runtime.context import BATCH, PAUSE_AFTER, ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.limits import (
     ITEMS_PER_WORK,
-    count_of,
     is_bounded,
     values_max,
 )
@@ -21,6 +20,7 @@ from cluster_core.cypher.runtime.vectors import (
     Scalar,
     Vector,
     concatenated,
+    count_of,
     narrowed,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES, require_room, weight

@@ -30,7 +30,6 @@ from cluster_core.cypher.runtime.context import (
 )
 from cluster_core.cypher.runtime.expressions.kernels.limits import (
     ITEMS_PER_WORK,
-    count_of,
     is_bounded,
     values_max,
 )
@@ -47,6 +46,7 @@ from cluster_core.cypher.runtime.vectors import (
     Texts,
     Vector,
     concatenated,
+    count_of,
     integers,
     is_nested,
     is_null,

@@ -26,7 +26,6 @@ from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
-from cluster_core.cypher.runtime.expressions.kernels.limits import count_of
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
 from cluster_core.cypher.runtime.operators.ranks import typed_ranks
 from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of, within
@@ -39,6 +38,7 @@ from cluster_core.cypher.runtime.vectors import (
     Texts,
     Vector,
     concatenated,
+    count_of,
     integers,
     is_nested,
     narrowed,

@@ -28,7 +28,7 @@ from cluster_core.cypher.runtime.vectors.flat import (
     truths,
     typed_values,
 )
-from cluster_core.cypher.runtime.vectors.nested import Lists, Maps, Paths, is_nested
+from cluster_core.cypher.runtime.vectors.nested import Lists, Maps, Paths, count_of, is_nested
 from cluster_core.cypher.runtime.vectors.temporals import Temporals, temporals_of
 from cluster_core.cypher.runtime.vectors.texts import TextBuffer, Texts
 
@@ -50,6 +50,7 @@ __all__ = [
     "Texts",
     "Vector",
     "concatenated",
+    "count_of",
     "integers",
     "is_nested",
     "is_null",

@@ -72,6 +72,11 @@ class Vector(ABC):
         """The memory of the vector without its :meth:`children` and :meth:`objects`."""
         return VALUE_BYTES * len(self)
 
+    @property
+    def growth_bytes(self) -> int:
+        """The further memory of its child, if :meth:`values` keeps the objects that it makes."""
+        return 0
+
     def children(self) -> Sequence[Vector]:
         """Return the vectors that this one consists of. Other vectors may share them."""
         return ()

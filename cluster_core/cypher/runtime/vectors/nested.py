@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import repeat
 from math import inf
 from typing import Final
+from weakref import ref
 
 import numpy as np
 
@@ -23,7 +24,7 @@ from cluster_core.cypher.runtime.vectors.flat import (
 from cluster_core.cypher.sizes import INNER_BYTES, ITEM_BYTES, weight
 from cluster_core.cypher.values import Datum, Path
 
-__all__ = ["Lists", "Maps", "Paths", "is_nested", "stable_order"]
+__all__ = ["Lists", "Maps", "Paths", "count_of", "is_nested", "stable_order"]
 
 _DEPTH_MAX: Final = 8
 """Values that are nested more deeply are built as Python objects, which checks their depth."""
@@ -31,6 +32,14 @@ _SHARED_ITEMS_MIN: Final = 16
 """A list of this size becomes one Python object, however many rows and batches repeat it."""
 _KEYED_ITEMS_MAX: Final = 8
 """Longer lists are identified by their range instead of their items."""
+_COUNTS: Final[dict[type, int]] = {Nodes: 2, Relationships: 6}
+"""An entity counts as several values, because its objects are larger and take longer to make."""
+
+
+class _Shared(dict[int, list[Datum]]):
+    """The long lists that have become objects, for all vectors taken from one origin."""
+
+    __slots__ = ("__weakref__",)
 
 
 class Lists(Vector):
@@ -48,10 +57,10 @@ class Lists(Vector):
         self.starts: Final = starts
         self.sizes: Final = sizes
         self.mask: Final = mask
-        self._shared: dict[int, list[Datum]] = {}
-        """The long lists that :meth:`values` has made, for all vectors taken from one origin."""
+        self._shared: _Shared | ref[_Shared] | None = None
+        """Weak once the vector is compacted: a few rows must not keep the lists of all alive."""
         self._origins: Array | None = None
-        """The :meth:`range_keys` that the rows have in that origin, unless they are the same."""
+        """The :meth:`range_keys` that the rows have in their origin, unless they are the same."""
 
     @classmethod
     def of(cls, items: Vector, sizes: Array, mask: Array | None = None) -> Lists:
@@ -78,6 +87,7 @@ class Lists(Vector):
     def take(self, indexes: Array) -> Lists:
         mask = None if self.mask is None else self.mask.take(indexes)
         taken = Lists(self.items, self.starts.take(indexes), self.sizes.take(indexes), mask)
+        self._shared_lists()
         taken._shared = self._shared
         taken._origins = None if self._origins is None else self._origins.take(indexes)
         return taken.compacted()
@@ -90,8 +100,15 @@ class Lists(Vector):
         sizes = self.sizes.take(firsts)
         items = self.items.take(spread(self.starts.take(firsts), sizes)[1])
         compact = Lists(items, (sizes.cumsum() - sizes).take(ids), self.sizes, self.mask)
-        compact._shared, compact._origins = self._shared, self._origin_keys()
+        compact._shared, compact._origins = ref(self._shared_lists()), self._origin_keys()
         return compact
+
+    def _shared_lists(self) -> _Shared:
+        """Return the lists of the origin, or begin new ones if those are gone."""
+        shared = self._shared() if isinstance(self._shared, ref) else self._shared
+        if shared is None:
+            shared = self._shared = _Shared()
+        return shared
 
     def _distinct(self) -> tuple[Array, Array]:
         """Return a row for each distinct range, and for each row its index among those."""
@@ -139,7 +156,7 @@ class Lists(Vector):
     def values(self) -> list[Datum]:
         firsts, ids = self._distinct()
         starts, sizes = self.starts.take(firsts), self.sizes.take(firsts)
-        long, shared = (sizes >= _SHARED_ITEMS_MIN).nonzero()[0], self._shared
+        long, shared = (sizes >= _SHARED_ITEMS_MIN).nonzero()[0], self._shared_lists()
         keys = self._origin_keys().take(firsts.take(long)).tolist() if len(long) else []
         sizes[long[list(map(shared.__contains__, keys))]] = 0
         lists = self._made(starts, sizes)
@@ -173,7 +190,8 @@ class Lists(Vector):
                 return None
         items = concatenated(children or [self.items])
         whole = Lists(items, np.concatenate(starts), np.concatenate(sizes), joined_nulls(vectors))
-        related = [it for it in vectors if type(it) is Lists and it._shared is self._shared]
+        shared = self._shared_lists()
+        related = [it for it in vectors if type(it) is Lists and it._shared_lists() is shared]
         if len(related) == len(vectors):
             whole._shared = self._shared
             whole._origins = np.concatenate([it._origin_keys() for it in related])
@@ -182,6 +200,11 @@ class Lists(Vector):
     @property
     def size_bytes(self) -> int:
         return (VALUE_BYTES + self.starts.itemsize) * len(self)
+
+    @property
+    def growth_bytes(self) -> int:
+        has_long = self.sizes.max(initial=0) >= _SHARED_ITEMS_MIN
+        return (ITEM_BYTES - VALUE_BYTES) * count_of(self.items) if has_long else 0
 
     def children(self) -> Sequence[Vector]:
         return (self.items,)
@@ -316,6 +339,10 @@ class Paths(Vector):
     def size_bytes(self) -> int:
         return self.firsts.size_bytes + self.relationships.size_bytes
 
+    @property
+    def growth_bytes(self) -> int:
+        return self.relationships.growth_bytes
+
     def children(self) -> Sequence[Vector]:
         return self.relationships.children()
 
@@ -325,6 +352,27 @@ class Paths(Vector):
 
     def weight_max(self, depth: int = 0) -> float:
         return 2 * self.relationships.weight_max(depth)
+
+
+def count_of(vector: Vector) -> int:
+    """Return the number of values that ``vector`` stands for, at all levels."""
+    counts = _counts(vector)
+    return counts * len(vector) if isinstance(counts, int) else int(counts.sum())
+
+
+def _counts(vector: Vector) -> Array | int:
+    if type(vector) is Lists:
+        if isinstance(inner := _counts(vector.items), int):
+            return 1 + inner * vector.sizes
+        totals = np.concatenate([[0], inner.cumsum()])
+        ends = totals.take(vector.starts + vector.sizes, mode="clip")
+        counts: Array = 1 + ends - totals.take(vector.starts, mode="clip")
+        return counts
+    if type(vector) is Maps:
+        return 1 + sum(map(_counts, vector.entries.values()))
+    if type(vector) is Paths:
+        return _counts(vector.relationships) + _COUNTS[Nodes] * (1 + vector.relationships.sizes)
+    return _COUNTS.get(type(vector), 1)
 
 
 def is_nested(vector: Vector) -> bool:

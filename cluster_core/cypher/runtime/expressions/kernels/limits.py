@@ -10,28 +10,24 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import Final
 
-import numpy as np
-
-from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.cypher.runtime.context import BATCH, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.vectors import (
     Entities,
     Lists,
     Maps,
-    Nodes,
     Paths,
-    Relationships,
     Scalar,
     Temporals,
     Texts,
     Vector,
+    count_of,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES
 
 __all__ = [
     "ITEMS_PER_WORK",
     "admitted",
-    "count_of",
     "is_bounded",
     "require_joinable",
     "reserve",
@@ -44,8 +40,6 @@ _PASSING_SHARE: Final = 4
 """All long batches in flight may take one in so many bytes of the memory that is left."""
 _VECTORS_MAX: Final = 256
 """The vectors that one value may consist of. Maps of maps would multiply them."""
-_COUNTS: Final[dict[type, int]] = {Nodes: 2, Relationships: 6}
-"""An entity counts as several values, because its objects are larger and take longer to make."""
 _SLOW_TO_CONVERT: Final = (Entities, Lists, Maps, Paths, Temporals, Texts)
 _CONVERTED_MAX: Final = 2 * VECTOR_ROWS
 """Making objects for so many of their values takes up to 50 ms."""
@@ -54,27 +48,6 @@ _CONVERTED_MAX: Final = 2 * VECTOR_ROWS
 def values_max(run: ExecutionContext) -> int:
     """Return the number of values that one nested vector may stand for."""
     return _VALUES_PER_BATCH_ROW * run.batch_rows
-
-
-def count_of(vector: Vector) -> int:
-    """Return the number of values that ``vector`` stands for, at all levels."""
-    counts = _counts(vector)
-    return counts * len(vector) if isinstance(counts, int) else int(counts.sum())
-
-
-def _counts(vector: Vector) -> Array | int:
-    if type(vector) is Lists:
-        if isinstance(inner := _counts(vector.items), int):
-            return 1 + inner * vector.sizes
-        totals = np.concatenate([[0], inner.cumsum()])
-        ends = totals.take(vector.starts + vector.sizes, mode="clip")
-        counts: Array = 1 + ends - totals.take(vector.starts, mode="clip")
-        return counts
-    if type(vector) is Maps:
-        return 1 + sum(map(_counts, vector.entries.values()))
-    if type(vector) is Paths:
-        return _counts(vector.relationships) + _COUNTS[Nodes] * (1 + vector.relationships.sizes)
-    return _COUNTS.get(type(vector), 1)
 
 
 async def reserve(run: ExecutionContext, rows: int, count: int) -> bool:

@@ -16,7 +16,6 @@ from cluster_core.cypher.runtime.expressions.kernels import predicates
 from cluster_core.cypher.runtime.expressions.kernels.limits import (
     ITEMS_PER_WORK,
     admitted,
-    count_of,
     is_bounded,
     require_joinable,
     reserve,
@@ -40,6 +39,7 @@ from cluster_core.cypher.runtime.vectors import (
     Scalar,
     Vector,
     concatenated,
+    count_of,
     is_null,
     scattered,
     truths,
