@@ -97,6 +97,14 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
         pytest_collection_finish()
 
 
+@pytest.fixture(scope="module")
+def patient_statements() -> Iterator[None]:
+    """Make statements wait for the column cache. On a slow machine they would read the store."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cluster_core.coordinator.statements.execution.store.PATIENCE_S_MIN", 30)
+        yield
+
+
 @pytest.fixture
 def spans(monkeypatch: pytest.MonkeyPatch) -> Iterator[InMemorySpanExporter]:
     """Collect the spans of everything that the test creates from now on."""

@@ -79,6 +79,7 @@ def _eager():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store, "CACHED_COST_MIN", 0)
         patch.setattr(store, "PATIENCE_S_MIN", 60)
+        patch.setattr(column_cache, "SAVE_S", 3_600)
         patch.setattr(pages, "CHUNK_BITS", 6)
         patch.setattr(external_sort, "BLOCK_BYTES", 4_000)
         patch.setattr(external_sort, "RUN_BYTES", 20_000)
@@ -273,7 +274,8 @@ async def test_files_that_are_deleted_under_a_server_are_written_again(prepared,
     monkeypatch.setattr(column_cache, "SAVE_S", 0)
     async with started(path, TINY) as node:
         assert await answers(node) == prepared[1]
-        shutil.rmtree(data_file(path).parent)
+        async with node.node.statements.columns._files._saving:  # a save would add files meanwhile
+            shutil.rmtree(data_file(path).parent)
         await until(lambda: node.node.column_metrics.builds == 2)
         assert await answers(node) == prepared[1]
     async with started(path, TINY) as node:

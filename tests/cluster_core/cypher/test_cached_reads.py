@@ -9,10 +9,14 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
 from cluster_core.graph.model.values import INT_MAX
-from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
+from tests.cluster_core.cypher.town import plan_of, resample, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.slow,
+    pytest.mark.usefixtures("patient_statements"),
+]
 
 COUNT = 1_200
 BIG = 1 << 60
@@ -39,6 +43,7 @@ async def node():
         await rows_of(node, "MATCH (n:N) RETURN max(n.id)")
         await rows_of(node, "MATCH (n:N) WHERE n.id IN [3, 1198] SET n.touched = true")
         await rows_of(node, "CREATE (:N {id: 2.5}), (:N {id: 'text'}), (:N)")
+        await resample(node)
         yield node
 
 
@@ -130,7 +135,7 @@ async def test_profile_has_the_time_of_each_operator(node):
     ],
 )
 async def test_profile_tells_columns_from_rows(node, rest, expected, monkeypatch):
-    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", 1)  # the statistics may predate most nodes
+    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", 1)
     steps = await plan_of(node, f"PROFILE MATCH (n:N) {rest}")
     assert {step.name: step.execution for step in steps}.items() >= expected.items()
     assert not any(step.execution for step in await plan_of(node, f"EXPLAIN MATCH (n:N) {rest}"))

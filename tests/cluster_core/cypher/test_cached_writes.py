@@ -18,7 +18,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.cached import materialize
 from cluster_core.errors import OutcomeUnknown
 from cluster_core.graph.model.records import EDGE, VERTEX
-from tests.cluster_core.cypher.town import NO_CACHE, plan_of, rows_of, value_of
+from tests.cluster_core.cypher.town import NO_CACHE, plan_of, resample, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 from tests.simulation.harness.eager_cache import ANY_SAVING
 
@@ -99,9 +99,11 @@ async def users(monkeypatch):
     monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
     async with single_node(ClusterConfig(partition_count=2)) as node:
         await rows_of(node, "CREATE CONSTRAINT FOR (u:User) REQUIRE u.id IS UNIQUE")
+        await rows_of(node, "CALL db.awaitIndexes()")
         await rows_of(
             node, "UNWIND range(1, 2000) AS id CREATE (:User {id: id, n: id})-[:OWNS]->(:Item)"
         )
+        await resample(node)
         yield node
 
 

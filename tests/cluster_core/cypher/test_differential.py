@@ -114,6 +114,7 @@ async def check(node, statement, as_of):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("patient_statements")
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", range(SEEDS))
 async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch):

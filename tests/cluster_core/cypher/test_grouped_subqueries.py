@@ -13,7 +13,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouped_subplan
 from cluster_core.cypher.runtime.grouped_subplan import GroupedSubplan
 from cluster_core.cypher.runtime.pipeline import Subplan
-from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of
+from tests.cluster_core.cypher.town import STORAGES, plan_of, resample, rows_of
 from tests.cluster_core.single_node import single_node
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
@@ -85,6 +85,7 @@ async def node(request):
             )
             await rows_of(node, "UNWIND range(1, 30) AS k CREATE (:Dense {k: k})")
             await rows_of(node, "MATCH (a:Dense), (b:Dense) CREATE (a)-[:ALL]->(b)")
+            await resample(node)
             yield node
 
 

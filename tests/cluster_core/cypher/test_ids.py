@@ -16,7 +16,10 @@ from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integ
 from cluster_core.errors import Conflict
 from tests.fuzz.runs import serving
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.usefixtures("patient_statements"),
+]
 
 COUNT = 600
 
@@ -33,14 +36,6 @@ async def rows(cluster, statement, *, integer_ids=True, **parameters):
         statement, parameters, integer_ids=integer_ids, timeout_ms=60_000
     )
     return result.rows
-
-
-async def use_the_cache(cluster, monkeypatch):
-    """Statements read the store until the cache has caught up, however slow the machine."""
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
-    hits = (await cluster.measure()).columns.hits
-    while (await cluster.measure()).columns.hits == hits:
-        await rows(cluster, "MATCH ()-->()-->() RETURN count(*)")
 
 
 @pytest.mark.parametrize("partition_count", [1, 7, 48, 64, 256])
@@ -60,7 +55,7 @@ async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count)
 @pytest.mark.slow
 @pytest.mark.parametrize("pattern", ["(a)-[:T]->(x)", "(a)-[x:T]->()"])
 async def test_the_cache_computes_integer_ids_in_arrays(cluster, monkeypatch, pattern):
-    await use_the_cache(cluster, monkeypatch)
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(elements, "integer_id", None)
     found = await rows(
         cluster, f"MATCH (a:A) OPTIONAL MATCH {pattern} WHERE a.i > 1 RETURN x, id(x)"
@@ -76,7 +71,7 @@ async def test_the_cache_reads_cids_without_decoding_records(cluster, monkeypatc
         UNWIND [1, 2] AS n RETURN elementId(x), id(x) ORDER BY a.i"""
     monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf)
     expected = await rows(cluster, statement, integer_ids=False)
-    await use_the_cache(cluster, monkeypatch)
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(elements, "cid_text", None)
     assert await rows(cluster, statement, integer_ids=False) == expected
     assert len({cid for cid, _ in expected}) == COUNT

@@ -21,10 +21,14 @@ from cluster_core.cypher.runtime.operators import aggregation
 from cluster_core.cypher.runtime.operators.accumulators import state_of
 from cluster_core.cypher.runtime.vectors import Lists, Numbers, Texts
 from cluster_core.errors import TooLarge
-from tests.cluster_core.cypher.town import TOWN, rows_of, value_of
+from tests.cluster_core.cypher.town import TOWN, resample, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.slow,
+    pytest.mark.usefixtures("patient_statements"),
+]
 
 COUNT = 200
 LIMITS = LimitConfig(cypher_memory_bytes_max=16 << 20)
@@ -52,6 +56,7 @@ async def node():
         )
         await rows_of(node, "MATCH ()-[:KNOWS]->()-->()-->() RETURN count(*)")  # builds the base
         await rows_of(node, "CREATE (:Person {name: 'In the tail'})")
+        await resample(node)
         yield node
 
 

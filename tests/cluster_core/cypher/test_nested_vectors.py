@@ -26,11 +26,15 @@ from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.operators import expand
 from cluster_core.cypher.runtime.operators import rows as row_operators
 from cluster_core.cypher.runtime.vectors import arrow, flat
-from tests.cluster_core.cypher.town import rows_of
+from tests.cluster_core.cypher.town import resample, rows_of
 from tests.cluster_core.single_node import single_node
 
 limit_batches = GraphView.limit_batches
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.slow,
+    pytest.mark.usefixtures("patient_statements"),
+]
 
 SEEDS = int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "1"))
 STATEMENTS = 250
@@ -175,6 +179,7 @@ async def node():
             if index == 15:
                 await rows_of(node, "MATCH ()-->()-->()-->() RETURN count(*)")  # builds the base
         await rows_of(node, "MATCH (n {k: 3}) SET n.added = 1 REMOVE n.i")
+        await resample(node)
         yield node
 
 

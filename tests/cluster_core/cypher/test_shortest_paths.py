@@ -18,7 +18,10 @@ from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
 limit_batches = GraphView.limit_batches
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.usefixtures("patient_statements"),
+]
 
 CHAIN = 300
 TREE = 1_100

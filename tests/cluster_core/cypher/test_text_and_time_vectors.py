@@ -26,7 +26,11 @@ from tests.cluster_core.cypher.test_text_kernels import PIECES
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.slow,
+    pytest.mark.usefixtures("patient_statements"),
+]
 
 NODES = 70
 TEXTS = [

@@ -13,10 +13,13 @@ from cluster_core.columns.generation import Generation
 from cluster_core.columns.vector_column import VectorColumn
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
-from tests.cluster_core.cypher.town import STORAGES, rows_of, value_of
+from tests.cluster_core.cypher.town import STORAGES, resample, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.usefixtures("patient_statements"),
+]
 
 _RANDOM = Random(36)
 VECTORS = [[_RANDOM.gauss(0, 1) for _ in range(37)] for _ in range(150)]
@@ -40,6 +43,7 @@ async def fill(node):
     await rows_of(
         node, "UNWIND range(0, size($odd) - 1) AS i CREATE (:Odd {id: i, v: $odd[i]})", odd=ODD
     )
+    await resample(node)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

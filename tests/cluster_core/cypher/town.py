@@ -31,6 +31,11 @@ async def value_of(node: KotobaCluster, statement: str, **parameters: Any) -> An
     return value
 
 
+async def resample(node: KotobaCluster) -> None:
+    """Forget the statistics of a graph that was still being created. They expire by the clock."""
+    await rows_of(node, "CALL db.resampleOutdatedIndexes()")
+
+
 def steps_of(step: PlanStep) -> Iterator[PlanStep]:
     """In the order in which they run."""
     for child in step.children:

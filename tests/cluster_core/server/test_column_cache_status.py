@@ -8,6 +8,7 @@ from cluster_core.common.config import ClusterConfig, StorageConfig
 from tests.cluster_core.single_node import single_node
 
 
+@pytest.mark.usefixtures("patient_statements")
 @pytest.mark.parametrize(("budget", "builds", "issues"), [(0, 0, 0), (100, 1, 1), (1 << 30, 1, 0)])
 async def test_only_a_cache_that_is_too_small_is_an_issue(budget, builds, issues) -> None:
     storage = StorageConfig(column_cache_bytes_max=budget)

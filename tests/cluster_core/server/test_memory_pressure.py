@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager, nullcontext
 import pytest
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Overloaded, TooLarge
 from cluster_core.scan.plan import FindNodes, Get
@@ -40,15 +41,16 @@ async def pressure(node):
     reservation.release()
 
 
-async def test_caches_give_way_and_come_back():
+async def test_caches_give_way_and_come_back(monkeypatch):
+    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
     async with single_node(CONFIG) as node:
         used, columns = node.memory.used_bytes, node.node.statements.columns
         total = "MATCH (t:Text) RETURN sum(t.n)"
         await rows(node, TEXTS, count=200)
         (found,) = (await node.execute_query(FindNodes(labels=("Text",), limit=1))).rows
         await node.execute_query(Get(cids=(found.digest,)))
-        while columns.latest is None:
-            assert await rows(node, total) == [[20_100]]
+        assert await rows(node, total) == [[20_100]]
+        await columns._deriving
         assert await rows(node, "MATCH (t:Text) RETURN sum(size(t.text))") > [[2_000_000]]
         assert used["column_cache"] > 2_000_000
         assert used["record_cache"] >= node.node.host.record_cache.size > 0
