@@ -8,6 +8,8 @@ import weakref
 import pytest
 
 from cluster_core.algorithms import graph
+from cluster_core.columns.data_file import NoRoom
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
@@ -170,3 +172,13 @@ async def test_a_subgraph_counts_toward_the_budget_and_is_evicted(node, projecte
     await rows_of(node, "CALL algo.scc() YIELD componentId")
     gc.collect()
     assert [it() for it in projected] == [None] * 3
+
+
+@pytest.mark.parametrize("rest", ["", "SET node.rank = score "])
+async def test_an_algorithm_reads_the_store_if_the_cache_has_no_room(node, monkeypatch, rest):
+    async def refuse(*_):
+        raise NoRoom("no memory")
+
+    monkeypatch.setattr(GraphView, "hold_edges", refuse)
+    assert len(await checked_rows(node, RANKS.replace("RETURN", rest + "RETURN"), PLAIN)) == 4
+    assert node.node.column_metrics.misses > 0

@@ -24,6 +24,7 @@ from cluster_core.algorithms.pagerank import pagerank, pagerank_bytes, pagerank_
 from cluster_core.algorithms.steps import Steps, array_work, run_steps
 from cluster_core.algorithms.triangles import triangle_counts, triangle_counts_bytes
 from cluster_core.columns.arrays import Array, compute, gather
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.algo.from_cache import cached_subgraph
@@ -86,10 +87,13 @@ async def _load(call: Invocation, selection: Selection) -> Subgraph:
     stats = await store.graph_stats((), ())
     cost = graph_scan_cost(stats.nodes[None].count, stats.edges[None].count)
     view = await store.columns(cost, (), call.spend) if store.wants_columns(cost) else None
-    if view is None:
-        return await stored_subgraph(call, selection)
-    with closing(view):
-        return await cached_subgraph(call, selection, view)
+    if view is not None:
+        with closing(view):
+            try:
+                return await cached_subgraph(call, selection, view)
+            except CacheFailed:
+                view.generation.file.budget.count_fallback()
+    return await stored_subgraph(call, selection)
 
 
 async def _run(call: Invocation, size_bytes: int, steps: Steps[Datum]) -> Datum:
