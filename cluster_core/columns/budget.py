@@ -16,6 +16,7 @@ from cluster_core.columns.data_file import NoRoom
 from cluster_core.columns.generation import Generation
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.errors import Overloaded
 
 __all__ = ["CacheBudget"]
 
@@ -68,6 +69,9 @@ class CacheBudget:
     def make_room(self, size_bytes: int) -> None:
         self.trim(size_bytes)
         self._require_free(size_bytes)
+
+    def refusal(self) -> Overloaded:
+        return self._memory.refusal("statements")
 
     def resize_build(self, size_bytes: int) -> None:
         """Set the memory of the running build. Raises NoRoom."""

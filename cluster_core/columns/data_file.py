@@ -20,7 +20,7 @@ import numpy as np
 
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.folder import File, Folder
-from cluster_core.errors import Unavailable
+from cluster_core.errors import Overloaded, Unavailable
 
 __all__ = [
     "Appender",
@@ -74,6 +74,9 @@ class Budget(Protocol):
 
     def make_room(self, size_bytes: int) -> None:
         """Evict so that ``size_bytes`` more fit. Raises NoRoom."""
+
+    def refusal(self) -> Overloaded:
+        """Return the error for a statement that cannot go on after NoRoom."""
 
     def count_read(self, size_bytes: int, *, is_repeated: bool) -> None: ...
 

@@ -24,7 +24,7 @@ import numpy as np
 
 from cluster_core.columns.adjacency import Adjacency, PairIndex
 from cluster_core.columns.arrays import Array, Postings, gather
-from cluster_core.columns.data_file import DataFile, NoRoom
+from cluster_core.columns.data_file import CacheFailed, DataFile, NoRoom
 from cluster_core.columns.manifest import SavedColumn, SavedGeneration
 from cluster_core.columns.pages import Paged, Pages, Pin
 from cluster_core.columns.properties import PropertyColumn, forget_oversized
@@ -379,13 +379,18 @@ class Generation:
         make: Callable[[], Awaitable[Sequence[Array]]],
         save_codes: Callable[[], Awaitable[None]] | None = None,
     ) -> list[Array]:
-        """Read the arrays of a structure from the file, or else make and save them.
+        """Read the arrays of a structure from the file if it has them intact, or else make them.
 
         ``save_codes`` saves the dictionary whose codes they have.
         """
         structures = self.saved.structures
         if (saved := structures.get(name)) is not None:
-            return await self.file.load(saved)
+            try:
+                return await self.file.load(saved)
+            except NoRoom:
+                raise
+            except CacheFailed:
+                return list(await make())
         arrays = list(await make())
         if len(structures) < DERIVED_MAX:
             with suppress(NoRoom):

@@ -28,7 +28,7 @@ from cluster_core.columns.arrays import (
     cuts,
     spread,
 )
-from cluster_core.columns.data_file import NoRoom
+from cluster_core.columns.data_file import CacheFailed, NoRoom
 from cluster_core.columns.generation import Generation, Sized, WantedColumn, WantedIndex
 from cluster_core.columns.pages import Pages, Pin
 from cluster_core.columns.properties import STRING, TEXT, UNDECODED, PropertyColumn
@@ -72,7 +72,8 @@ class GraphView:
     """A generation at the snapshot of one statement. Arrays of numbers are int64.
 
     ``names`` are the properties that the statement reads. A record is decoded once for them all.
-    Call :meth:`hold_vertices` first. Every method may raise CacheFailed.
+    Call :meth:`hold_vertices` first. Every method may raise CacheFailed. A Cypher operator that
+    reads more than the topology must then have a way to the store: see :meth:`tolerate`.
     """
 
     def __init__(
@@ -96,7 +97,10 @@ class GraphView:
         self.held: Final[set[Hashable]] = set()
         self.offered_bytes = math.inf
         """The bytes that could be read from the file in the statement's time on the store."""
+        self.is_streaming = False
+        """True once the statement has sent rows, and so cannot start again on the store."""
         self._batch_rows_max = VECTOR_ROWS
+        self._indexes: dict[Hashable, ValueIndex | None] = {}
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
         generation.readers.add(self)
@@ -151,6 +155,21 @@ class GraphView:
         table = self.edges
         for kind in table.kinds.of_types(types):
             await self.hold(("edges", kind), partial(_pin, table.topology, *table.base_range(kind)))
+
+    async def begin_streaming(self) -> None:
+        """Make the statement independent of the file, before it sends its first rows.
+
+        Only the file knows which entity has which number, so the whole topology is held. Adjacency
+        can be derived from that, and whoever reads anything else can use the store instead.
+        """
+        self.offered_bytes = math.inf
+        await self.hold_edges(None)
+        self.is_streaming = True
+
+    def tolerate(self, error: CacheFailed) -> None:
+        """Raise ``error`` if the statement can start again. If not, the caller reads the store."""
+        if not self.is_streaming:
+            raise error
 
     # Versions.
 
@@ -340,6 +359,16 @@ class GraphView:
             if index.end == begin:  # or another statement has extended it meanwhile
                 index.tail, index.end = index.tail.extended(rows, *entries), end
         return index
+
+    async def usable_index(self, labels: tuple[str, ...], name: str) -> ValueIndex | None:
+        """Like :meth:`index`, but None after a tolerated failure. The answer never changes."""
+        if (key := (labels, name)) not in self._indexes:
+            try:
+                self._indexes[key] = await self.index(labels, name)
+            except CacheFailed as error:
+                self.tolerate(error)
+                self._indexes[key] = None
+        return self._indexes[key]
 
     async def _build(self, labels: tuple[str, ...], name: str) -> ValueIndex:
         table, column = self.vertices, await self._column(self.vertices, name)

@@ -198,10 +198,14 @@ class MemoryBudget:
                 self._refuse(share, detail)
                 raise Overloaded(f"{detail}. Try again", limit=ceiling.bytes_max, name=ceiling.name)
         if not self._find_room(reservation, size_bytes):
-            detail = f"This server has no memory left for {_words(share)} ({SETTING})"
-            self._refuse(share, detail)
-            detail = f"{detail}: {self._usage()}. Try again"
-            raise Overloaded(detail, limit=self.total_bytes, name=SETTING)
+            raise self.refusal(share)
+
+    def refusal(self, share: Share) -> Overloaded:
+        """Count and return the error for work that finds no memory."""
+        detail = f"This server has no memory left for {_words(share)} ({SETTING})"
+        self._refuse(share, detail)
+        detail = f"{detail}: {self._usage()}. Try again"
+        return Overloaded(detail, limit=self.total_bytes, name=SETTING)
 
     def settle(self) -> None:
         """Shrink the caches if recorded sizes exceed the capacity."""

@@ -12,13 +12,13 @@ import math
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Callable, Hashable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing, closing
+from contextlib import aclosing
 from functools import partial
 from typing import Final, TypeVar, cast
 
 from msgspec.structs import replace
 
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.data_file import CacheFailed, NoRoom
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.binder.review import review
@@ -179,8 +179,6 @@ class _QueryProgram:
         parts = self._execute(plan, run, columns, stream=stream)
         table = await anext(parts)
         if table.has_more:
-            if run.view is not None:
-                run.view.offered_bytes = math.inf  # it is too late to turn to the store
             return replace(table, rest=parts)
         await anext(parts, None)
         return table
@@ -207,15 +205,23 @@ class _QueryProgram:
                 has_more=has_more,
             )
 
-        with closing(run):
+        try:
             async with aclosing(flow(plan.pipeline, run, [[None] * plan.width], slots)) as batches:
                 async for batch in batches:
                     if stream:
                         left = batch
                         while left := await result.fill(left):
+                            if run.view is not None and not run.view.is_streaming:
+                                await run.view.begin_streaming()
                             yield part(has_more=True)
                     elif columns and not await result.add(batch):
                         break
+        except NoRoom as error:
+            if run.view is None or not run.view.is_streaming:
+                raise
+            raise run.view.generation.file.budget.refusal() from error
+        finally:
+            run.close()
         yield part(has_more=False)
 
     def _require(self, parameters: Mapping[str, Datum]) -> None:

@@ -81,8 +81,14 @@ async def _pages(algorithm: _Algorithm, call: Invocation, config: Datum) -> Page
 
 async def _load(call: Invocation, selection: Selection) -> Subgraph:
     """Read from the column cache if it can serve the transaction, and otherwise from the store."""
-    if call.view is not None:
-        return await cached_subgraph(call, selection, call.view)
+    if (view := call.view) is not None:
+        try:
+            return await cached_subgraph(call, selection, view)
+        except CacheFailed as error:
+            view.tolerate(error)
+        subgraph = await stored_subgraph(call, selection)
+        subgraph.numbers = view.generation.numbers_of(subgraph.ids(subgraph.node_words))
+        return subgraph
     store = call.store  # the plan reads the store, as it does from the first write on
     stats = await store.graph_stats((), ())
     cost = graph_scan_cost(stats.nodes[None].count, stats.edges[None].count)

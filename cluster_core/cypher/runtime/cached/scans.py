@@ -145,6 +145,13 @@ class CachedScan(BatchStage):
                     for rows in paired(self.slot, [(row.rows()[0], stored)]):
                         yield rows
                 continue
+            if await self._has_lost_index(search, lookup):
+                for some in [part] if self.order_tag is None else part.slices(1):
+                    async with aclosing(self.run.store.scan(search)) as pages:
+                        async for page in pages:
+                            for rows in paired(self.slot, ((it, page) for it in some.rows())):
+                                yield rows
+                continue
             values = sum(len(it.value) for it in comparisons if type(it.value) is list)
             self.run.graph.reads.search(search.of == "nodes", search.labels, where, values)
             columns = part.columnar()
@@ -159,6 +166,12 @@ class CachedScan(BatchStage):
                 async for output in outputs:
                     yield output
 
+    async def _has_lost_index(self, search: Search, lookup: _Lookup | None) -> bool:
+        view = self.run.graph
+        if lookup is None or not view.is_streaming:
+            return False
+        return await view.usable_index(search.labels, lookup[0]) is None
+
     async def _is_exact(self, search: Search, lookup: _Lookup | None) -> bool:
         """Return True if the value index lists only the nodes that have one of the keys."""
         if lookup is None or not _are_exact(lookup[1]):
@@ -166,8 +179,9 @@ class CachedScan(BatchStage):
         name, keys = lookup
         if not (texts := [it for it in keys if type(it) is str]):
             return True
-        column = (await self.run.graph.index(search.labels, name)).column
-        return all(text in column.codes for text in texts)  # others may be found by a hash
+        index = await self.run.graph.usable_index(search.labels, name)
+        # A string without a code may be found by a hash.
+        return index is not None and all(text in index.column.codes for text in texts)
 
     def _lookup(self, comparisons: list[Comparison]) -> _Lookup | None:
         """Choose the comparison to look up, preferably one that has a declared index."""
@@ -214,12 +228,11 @@ class CachedScan(BatchStage):
         self, search: Search, comparisons: list[Comparison], lookup: _Lookup | None
     ) -> Iterator[Array]:
         view = self.run.graph
-        if lookup is not None:
-            index = await view.index(search.labels, lookup[0])
+        if lookup is not None and (index := await view.usable_index(search.labels, lookup[0])):
             return (numbers for _, numbers in _equal_to(view, index, lookup[1], self.sizes))
         for name in self.indexed if search.of == "nodes" else ():
-            if (bounds := _range_of(comparisons, name)) is not None:
-                index = await view.index(search.labels, name)
+            bounds = _range_of(comparisons, name)
+            if bounds is not None and (index := await view.usable_index(search.labels, name)):
                 parts = [index.base.numbers, index.tail.numbers]
                 low, high = np.array(bounds[:1]), np.array(bounds[1:])
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
@@ -262,7 +275,11 @@ class OrderedCachedScan(CachedScan):
         lookup: _Lookup | None,
     ) -> AsyncGenerator[Batch, None]:
         view, name = self.run.graph, self.wanted.property
-        index = await view.index(search.labels, name)
+        if (index := await view.usable_index(search.labels, name)) is None:
+            for numbers in view.scan(view.vertices, search.labels, self.sizes):
+                for unsorted in self.product(rows, numbers):
+                    yield unsorted
+            return
         unordered = [index.tail.numbers.items]
         keys, items = index.base.numbers
         if (bounds := _range_of(comparisons, name)) is None:
@@ -325,7 +342,7 @@ class CachedSeek(Seek):
         keyed = None
         if self.store_rows_max < 0 or view.probe_index(self.labels, self.names[0]):
             keyed = await self._keys(batch)
-        if keyed is None:
+        if keyed is None or (index := await view.usable_index(self.labels, self.names[0])) is None:
             async with aclosing(self.feed(batch.rows())) as outputs:
                 async for output in outputs:
                     yield output
@@ -333,7 +350,6 @@ class CachedSeek(Seek):
         (owners, keys), rows = keyed, batch.columnar()
         if view.reads.is_logging:
             view.reads.search(True, self.labels, _among(self.names[0], keys), len(keys))
-        index = await view.index(self.labels, self.names[0])
         for some in _runs_of_one_type(keys) if self.in_order else [slice(0, len(keys))]:
             for places, numbers in _equal_to(view, index, keys[some], view.sizes()):
                 found = rows.take(owners[some].take(places))

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.traversal import SIDES, Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.common.types import EntityId
@@ -72,7 +73,11 @@ class CachedStore:
         known: dict[EntityId, Vertex] = {}  # after a join, many rows have the same node
         for nodes in batched([it for it in unloaded if type(it) is Node], _RECORDS_AT_A_TIME):
             if ids := list(dict.fromkeys(it.id for it in nodes if it.id not in known)):
-                records = await view.records(view.generation.numbers_of(ids), _LOADED_BYTES_MAX)
+                try:
+                    records = await view.records(view.generation.numbers_of(ids), _LOADED_BYTES_MAX)
+                except CacheFailed as error:
+                    view.tolerate(error)
+                    break
                 if records is None:
                     continue
                 known.update(zip(ids, records, strict=True))

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.similarity import Similarity
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext
@@ -72,7 +73,7 @@ class VectorSimilarity(BatchEvaluator):
     async def _scores(
         self, run: ExecutionContext, entities: Entities, name: str, query: Array
     ) -> Numbers | None:
-        """Return None if a value is invalid."""
+        """Return None if a value is invalid, or if the cache has failed."""
         table, view = entities.table, entities.view
 
         async def decode(rows: Array) -> list[Value]:
@@ -89,7 +90,12 @@ class VectorSimilarity(BatchEvaluator):
             await run.spend(_STEP_WORK + floats // _FLOATS_PER_WORK + floats // len(query) // 50)
 
         column = view.generation.vector_column(table, name, self.similarity, len(query))
-        if (found := await column.scores(entities.rows(), query, decode, spend)) is None:
+        try:
+            found = await column.scores(entities.rows(), query, decode, spend)
+        except CacheFailed as error:
+            view.tolerate(error)
+            return None
+        if found is None:
             return None
         scores, nulls = found
         return Numbers(scores, nulls if nulls.any() else None)

@@ -12,6 +12,7 @@ import numpy as np
 
 from cluster_core.columns import properties, ticks
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.view import Gathered
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch
@@ -135,7 +136,14 @@ class Operation(BatchEvaluator):
         self, run: ExecutionContext, operands: list[Vector], only: Vector | None, count: int
     ) -> Vector:
         """``only`` is the operand on which the result depends, if there is just one."""
-        if (result := await self.applied(run, operands)) is not None:
+        try:
+            result = await self.applied(run, operands)
+        except CacheFailed as error:
+            if run.view is None:  # the store is that of an outer statement
+                raise
+            run.view.tolerate(error)
+            result = None  # the closure loads the elements from the store
+        if result is not None:
             kinds = set(map(type, operands))
             is_text = Strings in kinds or Objects in kinds
             await run.spend(2 + count // (_STRINGS_PER_WORK if is_text else _ROWS_PER_WORK))
