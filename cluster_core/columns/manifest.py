@@ -68,7 +68,7 @@ class SavedGeneration(msgspec.Struct):
 
 class Manifest(msgspec.Struct):
     owner: bytes
-    """Identifies the format, the store, and the recoveries and the mode of its cluster."""
+    """Identifies the format, the store, and its cluster's recoveries, mode and divergences."""
     turns: dict[Partition, int]
     """The turn of each partition's mode."""
     applied: dict[Partition, int]

@@ -25,6 +25,9 @@ OWNER_RECORDS: Final = 9
 LEVELS_IN_BEATS: Final = 9
 """Coalesced heartbeats carry commit indexes, so a group quiesces without a heartbeat of its own."""
 
+DIVERGENCE_COUNT: Final = 9
+"""The meta group counts diverged replicas."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

@@ -14,8 +14,9 @@ remains.
 **Quarantine.** A diverged replica records that on disk, gives up leadership and is withdrawn: it
 serves nothing and does not campaign. It still votes and acknowledges entries. Both depend only on
 its log, which has its own protections, and a group that has lost another replica would otherwise
-stall. It then requests a snapshot and restarts from it. Every server knows the quarantined
-replicas, for status, health and events, and to avoid leader transfers to them.
+stall. Once the divergence is recorded in the catalog, it requests a snapshot and restarts from it.
+Every server knows the quarantined replicas, for status, health and events, and to avoid leader
+transfers to them.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextlib import suppress
 from hashlib import sha256
 from typing import Final
 
@@ -33,7 +35,7 @@ from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.ports import DATA, RAFT, Engine, Random, Scan
 from cluster_core.common.supervision import report_failure, spawn
-from cluster_core.common.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.errors import KotobaError, NoLeader, Refused, Unavailable
 from cluster_core.graph.model.events import EventType
 from cluster_core.raft.messages import CHECKPOINT
@@ -107,7 +109,8 @@ class ConsistencyChecker:
     """Runs the consistency checks of one server, as leader and as follower.
 
     ``rebuild(replica, target)`` sends a snapshot from a leader. ``publish(type, node, group)``
-    reports ReplicaDiverged and ReplicaRebuilt.
+    reports ReplicaDiverged and ReplicaRebuilt. ``record(deadline)`` makes it durable and known to
+    all servers that a replica of a partition has diverged.
     """
 
     def __init__(
@@ -119,6 +122,7 @@ class ConsistencyChecker:
         random: Random,
         rebuild: Callable[[Replica, ReplicaId], None],
         publish: Callable[[EventType, NodeId, GroupId], None],
+        record: Callable[[float], Awaitable[None]],
     ) -> None:
         self._host = host
         self._rpc = rpc
@@ -127,6 +131,7 @@ class ConsistencyChecker:
         self._random = random
         self._rebuild = rebuild
         self._publish = publish
+        self._record = record
         self._due: dict[GroupId, float] = {}
         """The time of the next check, for each group that this server leads."""
         self._readings: deque[_Checkpoint] = deque()
@@ -137,6 +142,9 @@ class ConsistencyChecker:
         """The digests reported for the newest checkpoint of each group that this server leads."""
         self._distrusted: set[GroupId] = set()
         """Groups whose local replica has diverged and is not rebuilt yet."""
+        self._unrecorded: set[GroupId] = set()
+        """Groups whose local replica has diverged, until that is recorded."""
+        self._recording: asyncio.Task[None] | None = None
         self._known: dict[NodeId, frozenset[GroupId]] = {}
         """The same for every server."""
         self._looks = 0
@@ -159,6 +167,7 @@ class ConsistencyChecker:
         for group in groups:
             if self._is_marked(group):
                 self._distrusted.add(group)
+                self._unrecorded |= {group} - {META_GROUP}
                 replica = self._host.replicas.get(group)
                 if replica is not None:
                     self._withdraw(replica)
@@ -202,6 +211,7 @@ class ConsistencyChecker:
         self._begin_comparisons(asyncio.get_running_loop().time())
         for group in sorted(self._distrusted):
             self._advance_quarantine(group)
+        self._start_recording()
         self._tell()
 
     # Checkpoints.
@@ -380,7 +390,9 @@ class ConsistencyChecker:
         )
         self._own.pop(group, None)
         self._distrusted.add(group)
+        self._unrecorded |= {group} - {META_GROUP}
         self._advance_quarantine(group)
+        self._start_recording()
         self._tell()
 
     def _advance_quarantine(self, group: GroupId) -> None:
@@ -395,8 +407,19 @@ class ConsistencyChecker:
             self._transfer_leadership(replica)
         elif not replica.raft.distrusted:
             self._withdraw(replica)
-        elif replica.leader is not None:
+        elif replica.leader is not None and group not in self._unrecorded:
             self._rpc.notify(replica.leader, _REBUILD, (group, replica.id))
+
+    def _start_recording(self) -> None:
+        """Record the diverged replicas that serve no more. What is read later is not from them."""
+        groups = self._unrecorded - (self._distrusted & self._host.replicas.keys())
+        if groups and (self._recording is None or self._recording.done()):
+            self._recording = spawn(self._record_all(groups), self._tasks, name="divergence record")
+
+    async def _record_all(self, groups: set[GroupId]) -> None:
+        with suppress(KotobaError):  # the next poll tries again
+            await self._record(within(ASK_TIMEOUT_S))
+            self._unrecorded -= groups
 
     def _transfer_leadership(self, replica: Replica) -> None:
         """Transfer leadership to a voter with another digest, or else step down."""

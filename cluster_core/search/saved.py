@@ -40,7 +40,7 @@ _FREE_SHARE_MAX: Final = 0.5
 
 class _Manifest(msgspec.Struct, frozen=True):
     owner: bytes
-    """Identifies the format, the cluster and the index."""
+    """Identifies the format, the cluster, the index and the cluster's divergence count."""
     turns: dict[int, int]
     """The turn of each partition's mode."""
     rows: RowImage
@@ -54,13 +54,16 @@ class SavedCopies:
         self._folder = folder
         self._cluster = cluster
 
-    def _owner(self, index: IndexDefinition) -> bytes:
+    def _owner(self, index: IndexDefinition, divergences: int) -> bytes:
+        """A count of 0 is left out, as in the copies of releases that have no count."""
         schema = index.id, index.kind, index.for_relationships, index.composite, index.search
-        return msgspec.msgpack.encode((FORMAT, self._cluster, schema))
+        owner = FORMAT, self._cluster, schema
+        return msgspec.msgpack.encode((*owner, divergences) if divergences else owner)
 
     def save(
         self,
         index: IndexDefinition,
+        divergences: int,
         turns: dict[int, int],
         rows: RowImage,
         structure: Structure[Any, Any],
@@ -73,7 +76,8 @@ class SavedCopies:
             if structure.size_bytes > _FREE_SHARE_MAX * shutil.disk_usage(draft).free:
                 raise OSError("the disk has too little free space")
             structure.save(draft / "structure")
-            manifest = _Manifest(self._owner(index), turns, rows, _checksums(draft / "structure"))
+            checksums = _checksums(draft / "structure")
+            manifest = _Manifest(self._owner(index, divergences), turns, rows, checksums)
             body = msgspec.msgpack.encode(manifest)
             (draft / "manifest").write_bytes(hashlib.sha256(body).digest() + body)
             self.remove(index.id)
@@ -82,14 +86,14 @@ class SavedCopies:
             shutil.rmtree(draft, ignore_errors=True)
 
     def load(
-        self, index: IndexDefinition, structure: Structure[Any, Any]
+        self, index: IndexDefinition, divergences: int, structure: Structure[Any, Any]
     ) -> tuple[VersionedRows, dict[int, int]] | None:
         """Fill ``structure``, and return the rows and the turns. An unusable copy is removed."""
         folder = self._folder / str(index.id)
         if not folder.exists():
             return None
         try:
-            manifest = self._verified(index, folder)
+            manifest = self._verified(self._owner(index, divergences), folder)
             rows = VersionedRows.restored(manifest.rows, of_relationships=index.for_relationships)
             structure.load(folder / "structure", rows.count)
         except (OSError, ValueError, msgspec.DecodeError) as error:
@@ -98,13 +102,15 @@ class SavedCopies:
             return None
         return rows, manifest.turns
 
-    def _verified(self, index: IndexDefinition, folder: Path) -> _Manifest:
+    def _verified(self, owner: bytes, folder: Path) -> _Manifest:
         content = memoryview((folder / "manifest").read_bytes())
         if hashlib.sha256(content[_CHECKSUM_BYTES:]).digest() != content[:_CHECKSUM_BYTES]:
             raise ValueError("its manifest is damaged")
         manifest = msgspec.msgpack.decode(content[_CHECKSUM_BYTES:], type=_Manifest)
-        if manifest.owner != self._owner(index):
-            raise ValueError("it belongs to another cluster, index or release")
+        if manifest.owner != owner:
+            raise ValueError(
+                "it belongs to another cluster, index, release or history"
+            )
         if manifest.checksums != _checksums(folder / "structure"):
             raise ValueError("its files are damaged")
         return manifest

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.indexes import IndexTable
@@ -287,6 +288,7 @@ class Server:
         clock, config = self.clock, self.config
         meta = MetaGroup(self.router, clock, config)
         self.mode = meta.mode
+        self.divergences = Divergences(meta, self.router.cluster_version)
         self.api_keys = ApiKeys(
             meta,
             config.keys,
@@ -348,6 +350,7 @@ class Server:
             self._random,
             self.outgoing.rebuild,
             self.events.replica_changed,
+            self.divergences.record,
         )
 
     def _wire_transactions(self) -> tuple[Recovery, TwoPhaseCommit, Delivery]:
@@ -693,6 +696,7 @@ class Server:
                 self.host,
                 self._history_epoch,
                 lambda: self.comparison.quarantine_changes,
+                self.divergences.count,
             ),
             Workers(has_threads=self._has_threads),
             None if folder is None else SavedCopies(folder, (cluster.cluster_id, cluster.lost)),
@@ -702,12 +706,12 @@ class Server:
         )
 
     def _history_epoch(self) -> int:
-        return self.mode().turn + self.comparison.quarantine_changes
+        return self.mode().turn + self.comparison.quarantine_changes + self.divergences.count()
 
     def _history_owner(self) -> object:
         """Return what changes when files derived from the store stop continuing its history."""
-        cluster = self.initial_cluster
-        return self._store_id, cluster.cluster_id, cluster.lost, self.mode().turn
+        cluster, divergences = self.initial_cluster, self.divergences.count()
+        return self._store_id, cluster.cluster_id, cluster.lost, self.mode().turn, divergences
 
     async def _run_searches(self) -> None:
         """Maintain the search indexes, once there are any or their saved copies are left over."""

@@ -62,7 +62,7 @@ class PartitionState(NamedTuple):
 class ChangeCursor:
     """The position of derived data in the change logs of all partitions.
 
-    ``epoch`` grows when the cluster's mode changes, and when a replica enters or leaves quarantine.
+    ``epoch`` grows when the cluster's mode changes, and when a replica is found to have diverged.
     Either can change history outside the change log.
     """
 

@@ -58,7 +58,10 @@ class VersionFeed:
         host: ReplicationHost,
         epoch: Callable[[], int],
         quarantine_changes: Callable[[], int],
+        divergences: Callable[[], int],
     ) -> None:
+        self.divergences: Final = divergences
+        """The cluster's divergence count, which is a part of the epoch."""
         self._source = source
         self._queries = queries
         self._host = host

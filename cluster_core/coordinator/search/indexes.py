@@ -213,7 +213,8 @@ class _Upkeep:
             return
         began, definition, revision = self._now(), self._index.definition, content.rows.revision
         turns = {partition: state.turn for partition, state in content.cursor.states.items()}
-        save = partial(saved.save, definition, turns, content.rows.image(), content.structure)
+        divergences, image = self._resources.feed.divergences(), content.rows.image()
+        save = partial(saved.save, definition, divergences, turns, image, content.structure)
         try:
             await self._resources.workers.background(save)
             content.saved_revision = revision

@@ -315,7 +315,7 @@ class LocalIndex:
 
     async def _load(self, saved: SavedCopies, point: ReadPoint) -> Content | None:
         cursor, structure = self._feed.start(), await self._structure()
-        load = partial(saved.load, self.definition, structure)
+        load = partial(saved.load, self.definition, self._feed.divergences(), structure)
         if (found := await self._resources.workers.background(load)) is None:
             return None
         rows, turns = found

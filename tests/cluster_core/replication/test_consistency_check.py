@@ -74,6 +74,7 @@ class Leader:
             random.Random(1),
             lambda replica, target: None,
             lambda type_, node, group: None,
+            lambda deadline: asyncio.sleep(0),
         )
 
     async def report(self, replica: int, digest: bytes, *, index: int = 7) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from cluster_core.catalog.divergences import Divergences
 from cluster_core.columns import compaction, generation
 from cluster_core.columns.builder import Builder
 from cluster_core.columns.data_file import DataFile
@@ -223,8 +224,14 @@ def opens_the_files_of_any_mode(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ChangeCursor, "is_continued_by", lambda *_: True)
 
 
+def counts_no_divergence(patch: pytest.MonkeyPatch) -> None:
+    """Only the servers that are running learn that a replica has diverged."""
+    patch.setattr(Divergences, "record", _no_wait)
+
+
 def keeps_files_after_a_divergence(patch: pytest.MonkeyPatch) -> None:
     """The files outlive a divergence, which a restarted server no longer knows of."""
+    counts_no_divergence(patch)  # as below cluster version 9
     patch.setattr(SavedGenerations, "condemn", _nothing)
 
 
@@ -475,6 +482,12 @@ MUTANTS = [
         "a divergence deletes the files of the cache",
         files.reopen_after_a_divergence,
         nodes=3,
+    ),
+    _of_files(
+        counts_no_divergence,
+        "saved files are not opened after a divergence that their server has missed",
+        files.reopen_after_a_missed_divergence,
+        nodes=4,
     ),
     _of_files(
         reopens_without_replaying,

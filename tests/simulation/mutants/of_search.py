@@ -13,7 +13,7 @@ from cluster_core.coordinator.statements.execution.index_search import IndexSear
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
 from tests.simulation.mutants.hunt import Break, Mutant, Whole
-from tests.simulation.mutants.of_column_cache import reads_collected_changes
+from tests.simulation.mutants.of_column_cache import counts_no_divergence, reads_collected_changes
 from tests.simulation.runs import Plan
 from tests.simulation.schedules import search as schedules
 
@@ -109,8 +109,15 @@ def searches_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ChangeCursor, "is_valid", lambda *_: True)
 
 
+def loads_a_copy_of_any_count(patch: pytest.MonkeyPatch) -> None:
+    """A saved copy does not name the divergence count."""
+    owner = saved.SavedCopies._owner
+    patch.setattr(saved.SavedCopies, "_owner", lambda self, index, _: owner(self, index, 0))
+
+
 def reloads_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
     """An index that was dropped as invalid is loaded again from its saved copy."""
+    counts_no_divergence(patch)  # as below cluster version 9
 
     async def reload(self: LocalIndex, point: Any) -> Any:
         return await self._load(self._resources.saved, point)
@@ -178,6 +185,11 @@ MUTANTS = [
         searches_a_replaced_history,
         "a search index is dropped when a replica has diverged",
         schedules.search_a_repaired_replica,
+    ),
+    _seen_by(
+        loads_a_copy_of_any_count,
+        "a saved search index is not loaded after a divergence that its server has missed",
+        schedules.restart_after_a_missed_divergence,
     ),
     _seen_by(
         reloads_a_replaced_history,

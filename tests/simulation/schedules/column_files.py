@@ -21,13 +21,14 @@ from cluster_core.coordinator.column_cache import ColumnCache
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules import divergence, restoring
 from tests.simulation.schedules.column_cache import (
+    VALUES,
     Schedule,
     cached,
     play_cached,
     populated,
     stored_or_cached,
 )
-from tests.simulation.schedules.steps import CLOSED_S, IDLE, settle
+from tests.simulation.schedules.steps import CLOSED_S, IDLE, leading, settle
 
 _SAVED_S: Final = 2.5
 """The cache has been saved after this long."""
@@ -232,6 +233,21 @@ async def reopen_after_a_divergence(world: World) -> None:
     world.failures[:] = [it for it in world.failures if divergence.ACCUSATION not in it]
 
 
+async def reopen_after_a_missed_divergence(world: World) -> None:
+    """The cache is built from a damaged replica of a peer, which is repaired during an outage."""
+    await populated(world)
+    node = next(it for it in world.nodes if not divergence.serves(it))
+    divergence.damage(leading(world, divergence.GROUP)[0], divergence.a_changed_byte)
+    assert await cached(node) == [1], "the damage has no effect"
+    await asyncio.sleep(_SAVED_S)
+    await divergence.miss_the_repair(world, node)
+    assert await stored_or_cached(node, VALUES) == [0], "the damage has outlived its replica"
+    assert await cached(node) == [0]
+    await asyncio.sleep(_SAVED_S)
+    await _restart(world, node)
+    assert (await cached(node), _metrics(node).reopenings) == ([0], 1), "the new files are unused"
+
+
 _ROOMY: Final = _with_budget(1 << 20)
 SCHEDULES: Final[dict[Schedule, ClusterConfig]] = {
     read_after_every_eviction: _with_budget(1),
@@ -247,6 +263,7 @@ SCHEDULES: Final[dict[Schedule, ClusterConfig]] = {
     ),
     reopen_after_a_restore: IDLE,
     reopen_after_a_divergence: divergence.CONFIG,
+    reopen_after_a_missed_divergence: divergence.SELDOM,
 }
 """Each schedule with its configuration."""
 

@@ -38,6 +38,7 @@ __all__ = [
     "distrusted",
     "followers",
     "lack_an_intent",
+    "miss_the_repair",
     "play_compared",
     "restart_who_differs",
     "serves",
@@ -48,6 +49,11 @@ CONFIG: Final = replace(
     partition_count=1,
     replication=replace(SIM_CONFIG.replication, consistency_check_interval_ms=1_000),
 )
+
+SELDOM: Final = replace(
+    CONFIG, replication=replace(CONFIG.replication, consistency_check_interval_ms=20_000)
+)
+"""Derived data is saved before the first check."""
 
 SEVERAL: Final = replace(CONFIG, partition_count=2)
 
@@ -107,6 +113,16 @@ def distrusted(world: World) -> set[str]:
         for name, groups in node.founded.comparison.distrusted().items()
         if GROUP in groups
     }
+
+
+async def miss_the_repair(world: World, node: SimNode) -> None:
+    """Keep a server down while the damaged replica of another is found and rebuilt."""
+    assert not distrusted(world), "the verdict has come too early"
+    await node.crash()
+    await world.until(lambda: bool(distrusted(world)), 30, "a verdict", every=0.005)
+    await world.until(lambda: not distrusted(world), 30, "repair")
+    await settle(world)
+    world.failures[:] = [it for it in world.failures if ACCUSATION not in it]
 
 
 def play_compared(

@@ -18,7 +18,7 @@ from tests.simulation.clients.search import INDEXES
 from tests.simulation.harness.eager_search import eager_search
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules import divergence
-from tests.simulation.schedules.steps import AT_HOME_S, IDLE, replica_of, settle
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, leading, replica_of, settle
 
 Schedule = Callable[[World], Coroutine[Any, Any, None]]
 
@@ -151,9 +151,28 @@ async def search_a_repaired_replica(world: World) -> None:
     world.failures[:] = [it for it in world.failures if divergence.ACCUSATION not in it]
 
 
+async def restart_after_a_missed_divergence(world: World) -> None:
+    """The index is built from a damaged replica of a peer, which is repaired during an outage."""
+    await settle(world, AT_HOME_S)
+    node = next(it for it in world.nodes if not divergence.serves(it))
+    await cypher(node, "CREATE (:Doc {v: [0]})")
+    await asyncio.sleep(0.1)
+    divergence.damage(leading(world, divergence.GROUP)[0], divergence.a_changed_byte)
+    await cypher(node, INDEXES["near"])
+    assert await searched(node) == [1], "the damage has no effect"
+    await asyncio.sleep(SAVED_S)
+    await divergence.miss_the_repair(world, node)
+    assert await searched(node) == [0], "the damage has outlived its replica"
+    await asyncio.sleep(SAVED_S)
+    await node.crash()
+    await restart(world, node)
+    assert (await searched(node), builds(node)) == ([0], 0), "the new copy is unused"
+
+
 _CLUSTERS: Final[dict[Schedule, tuple[int, ClusterConfig]]] = {
     restart_after_collection: (4, replace(_FORGETFUL, partition_count=1)),
     search_a_repaired_replica: (3, divergence.CONFIG),
+    restart_after_a_missed_divergence: (4, divergence.SELDOM),
 }
 """The number of servers and the configuration of the schedules that need their own."""
 
