@@ -121,8 +121,8 @@ class CacheBudget:
     def count_fallback(self) -> None:
         self._metrics.misses += 1
 
-    def report_shortage(self) -> None:
-        self._metrics.is_too_large = True
+    def report_shortage(self, *, of_disk: bool = False) -> None:
+        self._metrics.is_too_large, self._metrics.lacks_disk = True, of_disk
         self._shortage_ends = asyncio.get_running_loop().time() + SHORTAGE_S
 
     def expire_shortage(self) -> None:

@@ -52,6 +52,8 @@ class ColumnCacheMetrics:
     reopenings: int = 0
     """The builds that opened saved files."""
     read_bytes: int = 0
+    lacks_disk: bool = False
+    """The latest cause of :attr:`is_too_large` was the disk."""
 
 
 @dataclass(slots=True)

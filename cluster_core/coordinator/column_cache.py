@@ -460,7 +460,7 @@ class ColumnCache:
         if await self._files.is_disk_short(self._budget):
             if self._current is not None:
                 log.warning("the disk is nearly full; the files of the column cache are deleted")
-                self._budget.report_shortage()
+                self._budget.report_shortage(of_disk=True)
             self._discard()
         await self._files.sweep()
 
@@ -510,7 +510,7 @@ class ColumnCache:
         except DiskFull as error:
             if not self._metrics.is_too_large:
                 log.warning("%s; Cypher reads the store", error)
-            self._budget.report_shortage()
+            self._budget.report_shortage(of_disk=True)
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
         finally:

@@ -108,9 +108,7 @@ class SavedCopies:
             raise ValueError("its manifest is damaged")
         manifest = msgspec.msgpack.decode(content[_CHECKSUM_BYTES:], type=_Manifest)
         if manifest.owner != owner:
-            raise ValueError(
-                "it belongs to another cluster, index, release or history"
-            )
+            raise ValueError("it belongs to another cluster, index, release or history")
         if manifest.checksums != _checksums(folder / "structure"):
             raise ValueError("its files are damaged")
         return manifest

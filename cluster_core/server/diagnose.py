@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from itertools import compress
 from typing import Final, TypeVar
 
 from cluster_core.common.deadlines import within
@@ -32,6 +33,7 @@ ANSWERS_S: Final = 1.5
 
 
 _REPORT: Final = Method("examination.report", EMPTY, Report, timeless=True)
+_LACKS_DISK: Final = Method("examination.cache_lacks_disk", EMPTY, bool)
 
 T = TypeVar("T")
 
@@ -54,6 +56,7 @@ class Diagnostics:
         self._surroundings = surroundings
         self._own_damage = own_damage
         node.rpc.serve(_REPORT, self._serve)
+        node.rpc.serve(_LACKS_DISK, self._serve_lacks_disk)
 
     async def facts(self) -> Facts:
         """Collect the current facts."""
@@ -63,6 +66,8 @@ class Diagnostics:
             _in_time(self._indexes(), deadline),
             self._ask_peers(deadline),
         )
+        small = [peer for peer, (report, _) in told.items() if report.is_column_cache_too_small]
+        without_disk = await self._caches_without_disk(small, within(ANSWERS_S))
         leaders, redundancy = leaders_of(node), redundancy_of(node)
         leader = node.router.leader(META_GROUP)
         reports = {node.node_id: self._report(), **{peer: one for peer, (one, _) in told.items()}}
@@ -84,6 +89,7 @@ class Diagnostics:
             disks=node.storage.states(),
             differing=node.comparison.distrusted(),
             reports=reports,
+            caches_without_disk=without_disk,
             damage=[one.damage for one in reports.values() if one.damage is not None] + recorded,
             clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},
             timekeepers=node.member_directory.members.timekeepers,
@@ -116,6 +122,16 @@ class Diagnostics:
         report = await self._node.rpc.call(peer, _REPORT, None, deadline)
         answered = self._wall.wall_ms()
         return report, (report.wall_ms - answered, report.wall_ms - asked)
+
+    async def _caches_without_disk(self, peers: list[NodeId], deadline: float) -> list[NodeId]:
+        """A peer whose release lacks the request has no cache files, and so lacks memory."""
+        node = self._node
+        calls = [node.rpc.call(peer, _LACKS_DISK, None, deadline) for peer in peers]
+        answers = await asyncio.gather(*(_in_time(call, deadline) for call in calls))
+        return list(compress([node.node_id, *peers], [node.column_metrics.lacks_disk, *answers]))
+
+    async def _serve_lacks_disk(self, peer: NodeId, request: None) -> bool:
+        return self._node.column_metrics.lacks_disk
 
     async def _serve(self, peer: NodeId, request: None) -> Report:
         return self._report()

@@ -15,6 +15,7 @@ import pytest
 
 from cluster_core.catalog.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
+from cluster_core.columns.budget import CacheBudget
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, partition_of
 from cluster_core.coordinator.changefeed import feed
@@ -250,7 +251,12 @@ async def _administer(node: SimNode) -> None:
     await node.ask(lambda cluster: cluster.revoke_key(key.id))
     await node.ask(lambda cluster: cluster.declare_index("Thing", node.name))
     await node.ask(lambda cluster: cluster.indexes())
-    await node.ask(lambda cluster: cluster.issues())
+    await node.ask(lambda cluster: cluster.node.divergences.record(within(1)))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(CacheBudget, "expire_shortage", lambda _: None)
+        for other in node.world.nodes:
+            patch.setattr(other.cluster.node.column_metrics, "is_too_large", True)
+        await node.ask(lambda cluster: cluster.issues())
 
 
 async def _use_unique_keys(world: World) -> None:

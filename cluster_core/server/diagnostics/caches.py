@@ -27,15 +27,26 @@ def search_index_too_large(facts: Facts) -> Iterator[Issue]:
 
 def column_cache_too_small(facts: Facts) -> Iterator[Issue]:
     reports = sorted(facts.reports.items())
-    names = [name_of(node) for node, report in reports if report.is_column_cache_too_small]
-    if names:
+    small = [node for node, report in reports if report.is_column_cache_too_small]
+    if names := [name_of(node) for node in small if node not in facts.caches_without_disk]:
         yield Issue(
             code="column_cache_too_small",
             severity="notice",
-            summary=f"the column cache of {listed(names)} lacks memory or disk space: statements "
-            "read its files again and again there, or the store, which is slower",
-            action="Restart with a larger --column-cache-bytes-max or more memory, or free disk "
-            "space; 0 turns the cache off",
+            summary=f"the column cache of {listed(names)} lacks memory: statements read its files "
+            "again and again there, or the store, which is slower",
+            action="Restart with a larger --column-cache-bytes-max or more memory; 0 turns the "
+            "cache off",
             command="kotoba-cluster --column-cache-bytes-max=BYTES",
+            nodes=names,
+        )
+    if names := [name_of(node) for node in small if node in facts.caches_without_disk]:
+        yield Issue(
+            code="column_cache_too_small",
+            severity="notice",
+            summary=f"the column cache of {listed(names)} lacks disk space for its files: "
+            "statements read the store there, which is slower",
+            action="Free or add space on the disk of the data folder; the cache is then built "
+            "again without a restart",
+            command="df -h",
             nodes=names,
         )

@@ -172,6 +172,8 @@ class Facts:
     """For each server, the groups whose replica there failed the consistency check."""
     reports: Mapping[NodeId, Report] = field(default_factory=dict)
     """The reports of the servers that responded in time."""
+    caches_without_disk: Collection[NodeId] = ()
+    """The servers whose column cache is too small for lack of disk space, not of memory."""
     clocks: Mapping[NodeId, tuple[int, int]] = field(default_factory=dict)
     """Lower and upper bounds, in ms, on how far each wall clock is ahead of this server's."""
     timekeepers: Collection[NodeId] = ()

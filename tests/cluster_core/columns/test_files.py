@@ -215,7 +215,8 @@ async def test_a_disk_that_refuses_writes_changes_no_answer(prepared, path, monk
         assert node.node.column_metrics.misses == 0
         node.node.statements.columns._discard()
         assert await answers(node) == prepared[1]
-        assert "column_cache_too_small" in [it.code for it in await node.issues()]
+        (issue,) = [it for it in await node.issues() if it.code == "column_cache_too_small"]
+        assert "lacks disk space" in issue.summary
     assert not list(path.glob("columns/*"))
 
 

@@ -6,6 +6,8 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from tests.cluster_core.single_node import single_node
+from tests.simulation.harness.world import play
+from tests.simulation.schedules.steps import settle
 
 
 @pytest.mark.usefixtures("patient_statements")
@@ -19,3 +21,19 @@ async def test_only_a_cache_that_is_too_small_is_an_issue(budget, builds, issues
         found = [one for one in await node.issues() if one.code == "column_cache_too_small"]
         assert ["--column-cache-bytes-max" in one.action for one in found] == [True] * issues
         assert (await node.measure()).columns.builds == builds
+
+
+def test_the_issue_says_what_each_peer_lacks() -> None:
+    async def scenario(world):
+        await settle(world, 1)
+        own, *peers = world.nodes
+        for peer, of_disk in zip(peers, (False, True), strict=True):
+            metrics = peer.cluster.node.column_metrics
+            metrics.is_too_large, metrics.lacks_disk = True, of_disk
+        issues = await own.ask(lambda cluster: cluster.issues())
+        assert [it.summary.split(":")[0] for it in issues if it.code.startswith("column")] == [
+            f"the column cache of {peers[0].name} lacks memory",
+            f"the column cache of {peers[1].name} lacks disk space for its files",
+        ]
+
+    play(0, scenario, nodes=3)

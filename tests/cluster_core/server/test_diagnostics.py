@@ -292,13 +292,13 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     ),
     (
         with_report("node2", is_column_cache_too_small=True),
-        [
-            (
-                "notice",
-                "column_cache_too_small",
-                "the column cache of node2 lacks memory or disk space",
-            )
-        ],
+        [("notice", "column_cache_too_small", "the column cache of node2 lacks memory:")],
+    ),
+    (
+        replace(
+            with_report("node2", is_column_cache_too_small=True), caches_without_disk=["node2"]
+        ),
+        [("notice", "column_cache_too_small", "the column cache of node2 lacks disk space")],
     ),
     (
         replace(WELL, indexes=[*WELL.indexes, TWINS]),
