@@ -16,10 +16,10 @@ deleted (``resolution.py``).
 deadlock: an older transaction waits briefly for a younger one, and a younger one aborts and retries
 (``backoff.py``) with its original begin timestamp. Single-partition writes hold no locks, so they
 may always wait. Statements read a snapshot without locks and are made serializable by optimistic
-*read-set validation* at commit (``read_validation.py``). Partitions in which a statement only
-searched validate without a log entry (``validation_round.py``). Small statements that change the
-same entity queue for *advisory locks*, which only spare them conflicts
-(``replication/writer_queue.py``).
+*read-set validation* at commit (``read_validation.py``). If a statement has searched, the
+partitions that it only read validate without a log entry (``unlocked_reads.py``,
+``validation_round.py``). Small statements that change the same entity queue for *advisory locks*,
+which only spare them conflicts (``replication/writer_queue.py``).
 
 **Recovery** (``recovery.py``, driven by ``sweep.py``). If a coordinator falls silent, the home's
 current leader decides from the record. A missing record means abort.

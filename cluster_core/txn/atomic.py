@@ -57,6 +57,7 @@ from cluster_core.txn.read_validation import (
     validate_read_set,
 )
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
+from cluster_core.txn.unlocked_reads import UnlockedReads
 
 __all__ = ["UNLOCKED_ATTEMPTS", "AtomicExecutor"]
 
@@ -64,8 +65,8 @@ LOOKS_AT_ONCE: Final = 8
 """Partitions queried concurrently to decompose a large statement, at a few milliseconds each."""
 
 UNLOCKED_ATTEMPTS: Final = 2
-"""After so many failed attempts, predicate reads are locked in all partitions. Without the locks,
-new writers can keep an old transaction waiting.
+"""After so many failed attempts, reads are locked in all partitions. Without the locks, new writers
+can keep an old transaction waiting.
 """
 
 Parts = list[tuple[int, int, Part]]
@@ -97,6 +98,7 @@ class AtomicExecutor:
         self._partition_count = partition_count
         self._participant = participant
         self._transactions = transactions
+        self._unlocked = UnlockedReads(partition_count)
 
     async def execute(self, item: TransactionItem, deadline: float) -> TransactionResult:
         """Execute ``item``, whose home partition must be led by this server.
@@ -134,13 +136,16 @@ class AtomicExecutor:
                 if not isinstance(begun, Transaction):
                     return await begun
                 begin = begun.begin
-                await self._transactions.run([begun], deadline)
+                with self._unlocked.reserving(begun.request.unlocked):
+                    await self._transactions.run([begun], deadline)
                 if not begun.again:
                     return _ended(begun)
+                if begun.needs_locks:
+                    item = item.with_locked_reads(count)
             if not await backoff.pause(released):
                 raise Conflict("another transaction holds a conflicting lock; try again")
             if (failures := failures + 1) == UNLOCKED_ATTEMPTS:
-                item = item.with_locked_predicates(range(count))
+                item = item.with_locked_reads(count)
             await claims.look_up_owners(deadline)
             looks = wanted(item.operations, count, edge_indexes=evaluation.edge_indexes, again=True)
 
@@ -229,12 +234,8 @@ class AtomicExecutor:
         parts = list(decomposed())
         for hub in item.hubs:
             parts += [(0, partition, HoldEdges(hub)) for partition in range(self._partition_count)]
-        unlocked: list[GroupId] = []
-        if item.predicates is not None:
-            item = item.with_locked_predicates({item.partition, *(part[1] for part in parts)})
-            locked = dict(item.read_set)
-            unlocked = [group_of(one) for one in range(self._partition_count) if one not in locked]
-        parts = [*((0, partition, read_set) for partition, read_set in item.read_set), *parts]
+        locked, unlocked = self._unlocked.split(item, (partition for _, partition, _ in parts))
+        parts = [*((0, partition, read_set) for partition, read_set in locked), *parts]
         if unlocked or item.segmented or any(part[1] != item.partition for part in parts):
             request = Request(
                 item.partition,
@@ -245,7 +246,6 @@ class AtomicExecutor:
                 detach=b"".join(item.hubs),
                 segmented=item.segmented,
                 answer=item.answer or b"",
-                predicates=item.predicates,
                 unlocked=unlocked,
             )
             return self._transactions.begin(request, parts, self._begin_of_attempt(begin))

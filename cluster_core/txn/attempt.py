@@ -41,9 +41,8 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """A statement's response, to be stored in the idempotency record."""
     segmented: bool = False
     """The parts are prepared in segments (``segmented_prepare.py``)."""
-    predicates: ReadSet | None = None
-    unlocked: Sequence[GroupId] = ()
-    """The groups without parts, in which a validation round checks ``predicates``."""
+    unlocked: Sequence[tuple[GroupId, ReadSet]] = ()
+    """The read sets of the groups without parts, which a validation round checks."""
 
 
 class _Share:
@@ -69,6 +68,7 @@ class Transaction:
         "holding",
         "home",
         "id",
+        "needs_locks",
         "own",
         "refused",
         "remote",
@@ -93,6 +93,8 @@ class Transaction:
         """The operations of a bundle that some partition rejected."""
         self.resumed = False
         self.again = False
+        self.needs_locks = False
+        """The unlocked reads are too many for a validation round."""
         self.result: TransactionResult | None = None
         self.error: KotobaError | None = None
         self.finishing: asyncio.Task[None] | None = None

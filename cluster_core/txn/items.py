@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
@@ -78,7 +78,9 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     hubs: list[EntityId] = []
     """Vertices that the write sets delete, and whose remaining edges are deleted in chunks."""
     predicates: ReadSet | None = None
-    """The read set of all partitions that ``read_set`` omits. It needs no lock there."""
+    """The read set of all partitions that ``read_set`` omits. If it is set, a validation round may
+    take the place of locks (``unlocked_reads.py``).
+    """
 
     def __post_init__(self) -> None:
         if not (self.operations or self.write_sets or self.segmented or self.dedupe):
@@ -89,21 +91,20 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
         packed = sum(len(one.changes) + len(one.deleted_edges) for _, one in self.write_sets)
         return len(self.operations) + packed
 
-    def with_unlocked_predicates(self) -> TransactionItem:
-        """Replace the equal read sets that hold only predicates by ``predicates``."""
-        listed = [pair for pair in self.read_set if pair[1].entries or pair[1].lists]
-        if len(listed) == len(self.read_set):
+    def with_unlocked_reads(self) -> TransactionItem:
+        """Set ``predicates`` if there are any, and omit the read sets that hold nothing else."""
+        if not (self.read_set and (first := self.read_set[0][1]).sieves):
             return self
-        any_one = self.read_set[0][1]
-        predicates = ReadSet(any_one.since, [], [], any_one.sieves)
+        listed = [pair for pair in self.read_set if pair[1].entries or pair[1].lists]
+        predicates = ReadSet(first.since, [], [], first.sieves)
         return msgspec.structs.replace(self, read_set=listed, predicates=predicates)
 
-    def with_locked_predicates(self, partitions: Iterable[Partition]) -> TransactionItem:
-        """Add ``predicates`` to ``read_set`` for those of ``partitions`` that it omits."""
+    def with_locked_reads(self, partition_count: int) -> TransactionItem:
+        """Undo :meth:`with_unlocked_reads`."""
         if self.predicates is None:
             return self
-        read_set = dict.fromkeys(partitions, self.predicates) | dict(self.read_set)
-        return msgspec.structs.replace(self, read_set=sorted(read_set.items()))
+        read_set = dict.fromkeys(range(partition_count), self.predicates) | dict(self.read_set)
+        return msgspec.structs.replace(self, read_set=list(read_set.items()), predicates=None)
 
     def places(self) -> list[tuple[int, Partition]]:
         """Return the operation index and the entity's partition for each result."""

@@ -24,8 +24,8 @@ over any number of turns.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
-from itertools import islice
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import count, islice
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
@@ -71,15 +71,22 @@ def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
 
 
 def validate_read_set(
-    evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig, *, is_unlocked: bool = False
+    evaluation: Evaluation,
+    read_set: ReadSet,
+    limits: LimitConfig,
+    *,
+    is_unlocked: bool = False,
+    walked: Iterator[int] | None = None,
 ) -> None:
     """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check.
 
     A transaction that locks its reads takes effect later, so an entity may have matched a predicate
     in between. One that ``is_unlocked`` took effect at some earlier time, so every version counts.
+    Calls that share the counter ``walked`` share one limit on adjacency entries.
     """
     validate_except_lists(evaluation, read_set, limits, is_unlocked=is_unlocked)
-    if evaluation.is_written_after(read_set.since) and _has_newer_list(evaluation, read_set):
+    is_written = evaluation.is_written_after(read_set.since)
+    if is_written and _has_newer_list(evaluation, read_set, walked or count()):
         raise _changed()
 
 
@@ -148,14 +155,12 @@ def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
     return bool(found) and max(found.values())[0] > read_set.since
 
 
-def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
-    walked = 0
+def _has_newer_list(evaluation: Evaluation, read_set: ReadSet, walked: Iterator[int]) -> bool:
     for prefix in read_set.lists:
         for key, _ in evaluation.stored(prefix, keys.after(prefix)):
             if keys.split_version(key)[1] > read_set.since:
                 return True
-            walked += 1
-            if walked > WALKED_MAX:
+            if next(walked) >= WALKED_MAX:
                 raise Outdated("the statement read too many edges to validate", wide=True)
     return False
 

@@ -10,9 +10,10 @@ of consensus:
    is committed with that entry, and the client gets its response.
 3. *Finish*: in the background the intents become versions (``resolution.py``).
 
-A predicate read concerns every partition. In those where the transaction has no other part, it is
-validated without a log entry (``validation_round.py``). The home is then prepared too, and once all
-intents are applied, the coordinator fixes the commit timestamp C and runs the round:
+A predicate read concerns every partition. In those where its transaction only reads, the read set
+is validated without a log entry (``unlocked_reads.py``, ``validation_round.py``). The home is then
+prepared too, and once all intents are applied, the coordinator fixes the commit timestamp C and
+runs the round:
 
 - A conflicting write that the round does not see is above C, under any leader.
 - The transaction takes effect when the round begins. All its reads are current then, and all its
@@ -232,7 +233,7 @@ class TwoPhaseCommit:
         if request.bundle:
             deadline = _part_way(deadline, BUNDLE_WAIT_FRACTION)
         groups = {group for transaction in transactions for group in transaction.remote}
-        groups.update(request.unlocked)  # the validation round needs their leaders too
+        groups.update(group for group, _ in request.unlocked)  # the round needs their leaders too
         leaders = await find_leaders(self._router, groups, deadline)
         by_node: dict[NodeId, list[tuple[Transaction, PrepareItem]]] = {}
         for transaction in transactions:
@@ -293,9 +294,7 @@ class TwoPhaseCommit:
 
     async def _validate(self, transaction: Transaction, deadline: float) -> None:
         """Fix the commit timestamp, and validate the unlocked reads up to it."""
-        request, priority = transaction.request, (transaction.begin, transaction.id)
-        assert request.predicates is not None
-        read_sets = [(group, request.predicates) for group in request.unlocked]
+        read_sets, priority = transaction.request.unlocked, (transaction.begin, transaction.id)
         patience = within(LOCK_WAIT_S)
         while True:
             try:
@@ -305,8 +304,11 @@ class TwoPhaseCommit:
                 )
                 return
             except KotobaError as error:
+                if error.extra.get("wide"):
+                    transaction.again = transaction.needs_locks = True
+                    return
                 if isinstance(error, NoLeader):
-                    for group in request.unlocked:
+                    for group, _ in read_sets:
                         self._router.forget(group)
                 if not (error.extra.get("may_wait") and left_ms(patience) > 1000 * REVALIDATE_S):
                     transaction.fail(error)

@@ -19,7 +19,7 @@ for one.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count
 from typing import Any, NamedTuple
 
@@ -214,8 +214,9 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
         for number, check in request.checks.items():
             try:
                 self._lock(check)
+                walked = count() if check.commit else None  # a commit can fall back to locks
                 for groups, read_set in check.read_sets:
-                    self._validate(groups, read_set, check)
+                    self._validate(groups, read_set, check, walked)
             except KotobaError as error:
                 failures[number] = error.fields()
         return _Response(self._leaders.look(), failures)
@@ -231,7 +232,9 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
             if not self._router.leading(group)[1].writers.try_lock(key, check.owner):
                 raise Conflict("another transaction is changing this entity", is_locked=True)
 
-    def _validate(self, groups: list[GroupId], read_set: ReadSet, check: _Check) -> None:
+    def _validate(
+        self, groups: list[GroupId], read_set: ReadSet, check: _Check, walked: Iterator[int] | None
+    ) -> None:
         if not check.commit and self._host.holds.lowest < read_set.since:
             raise Conflict("a snapshot read holds back what was read")
         for group in groups:
@@ -239,7 +242,9 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
             if evaluation.mode.name != "open":
                 raise evaluation.mode.refusal()
             if read_set.entries or evaluation.is_written_after(read_set.since):
-                validate_read_set(evaluation, read_set, self._limits, is_unlocked=True)
+                validate_read_set(
+                    evaluation, read_set, self._limits, is_unlocked=True, walked=walked
+                )
             if evaluation.is_writing and (intent := conflicting_writer(evaluation, read_set)):
                 raise Conflict(
                     "another transaction holds a conflicting lock; try again",

@@ -37,7 +37,7 @@ another such operation, since timestamps grow along dependencies. By 1 and 2, so
 edge. The path therefore never returns to R. A snapshot above T needs no hold to return after p,
 because it raised every leader's clock after R did. Cycles without snapshots do not exist: a
 single-partition operation, or a transaction that locks all that it reads, takes effect at one
-point in real time, when it commits. One that leaves predicate reads unlocked takes effect when its
+point in real time, when it commits. One that leaves some reads unlocked takes effect when its
 validation round begins, which puts every later conflicting write above its timestamp
 (``txn/two_phase_commit.py``).
 

@@ -31,6 +31,7 @@ _ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, keys.UNIQUE_K
 """The table and key length of each kind of entry."""
 
 _key_of: Final = itemgetter(0)
+_table_of: Final = itemgetter(2)
 _vertex_prefix: Final = itemgetter(slice(keys.ADJACENCY_PREFIX))
 
 
@@ -88,6 +89,10 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
         for key in self.lists:
             if len(key) < keys.ADJACENCY_PREFIX or key[2] not in _ADJACENCY:
                 raise ValueError("a list is not an adjacency prefix")
+
+    @property
+    def has_unique_key(self) -> bool:
+        return keys.UNIQUE[0] in map(_table_of, self.entries)
 
     @property
     def has_edge_predicate(self) -> bool:

@@ -67,7 +67,7 @@ class Watch:
         self.chain = ConfigurationChain()
         self.columns = ColumnCoherence(world)
         self.segments = SegmentAtomicity()
-        self.read_sets = ReadSetStability()
+        self.read_sets = ReadSetStability(world)
         self._logs: list[Invariant] = [
             LogMatching(),
             LeaderAppendOnly(),

@@ -1,4 +1,4 @@
-"""Mutants of commits whose predicate reads are checked by a validation round, without locks."""
+"""Mutants of commits whose reads are checked by a validation round, without locks."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.replication.confirmed_leaders import Leader
@@ -18,10 +19,13 @@ from cluster_core.txn.validation_round import ValidationRounds
 from tests.simulation.harness.world import World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules.predicates import (
+    add_to_a_listed_adjacency,
+    change_a_listed_vertex,
     match_around_it_in_flight,
     match_around_the_commit_timestamp,
     merge_equal_values,
     read_while_the_intent_is_in_flight,
+    skew_listed_reads,
     validate_above_a_ceiling,
     validate_at_a_deposed_leader,
     write_after_the_round,
@@ -36,6 +40,30 @@ STABILITY = "read set stability"
 def validates_predicates_without_intents(patch: pytest.MonkeyPatch) -> None:
     """A validation round ignores the intents of other transactions."""
     patch.setattr(validation_round, "conflicting_writer", lambda evaluation, read_set: None)
+
+
+def _omit_from_rounds(patch: pytest.MonkeyPatch, function: str, field: str) -> None:
+    check = getattr(validation_round, function)
+
+    def partial_check(evaluation: Evaluation, read_set: Any, *rest: Any, **how: Any) -> Any:
+        return check(evaluation, replace(read_set, **{field: []}), *rest, **how)
+
+    patch.setattr(validation_round, function, partial_check)
+
+
+def validates_no_unlocked_entries(patch: pytest.MonkeyPatch) -> None:
+    """A round ignores newer versions of the entities that were read by key."""
+    _omit_from_rounds(patch, "validate_read_set", "entries")
+
+
+def validates_no_unlocked_lists(patch: pytest.MonkeyPatch) -> None:
+    """A round ignores newer entries in adjacency lists."""
+    _omit_from_rounds(patch, "validate_read_set", "lists")
+
+
+def validates_unlocked_entries_without_intents(patch: pytest.MonkeyPatch) -> None:
+    """A round ignores the intents on entities that were read by key."""
+    _omit_from_rounds(patch, "conflicting_writer", "entries")
 
 
 def picks_commit_timestamp_after_validation(patch: pytest.MonkeyPatch) -> None:
@@ -111,6 +139,23 @@ MUTANTS = [
         validates_predicates_without_intents,
         "a round fails on an intent that would touch the read set",
         merge_equal_values,
+    ),
+    _seen_by(
+        validates_no_unlocked_entries,
+        "a round checks the entities that were read by key",
+        change_a_listed_vertex,
+        STABILITY,
+    ),
+    _seen_by(
+        validates_no_unlocked_lists,
+        "a round checks the adjacency lists that were read",
+        add_to_a_listed_adjacency,
+        STABILITY,
+    ),
+    _seen_by(
+        validates_unlocked_entries_without_intents,
+        "a round fails on an intent for an entity that was read by key",
+        skew_listed_reads,
     ),
     _seen_by(
         picks_commit_timestamp_after_validation,

@@ -1,7 +1,8 @@
-"""Schedules for predicate reads that a validation round checks in place of a lock.
+"""Schedules for reads that a validation round checks in place of a lock.
 
 A transaction counts the vertices with ``n`` = 1, finds none, and marks a vertex in its home. A
-conflicting write sets ``n`` to 1 in another partition.
+conflicting write sets ``n`` to 1 in another partition. Some transactions also read that vertex or
+its edges by key.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import permutations
 from typing import Any
 
@@ -19,7 +20,9 @@ from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.errors import Conflict, NoLeader
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.requests.operations import CreateEdge
 from cluster_core.scan.plan import Get
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SimNode, World
@@ -28,7 +31,9 @@ from tests.simulation.schedules.steps import (
     ask,
     at_home,
     at_rest,
+    execute,
     hand_over,
+    held,
     leading,
     replica_of,
     set_links,
@@ -37,17 +42,24 @@ from tests.simulation.schedules.steps import (
 )
 
 __all__ = [
+    "READ_EDGES",
+    "READ_VERTEX",
+    "add_to_a_listed_adjacency",
+    "change_a_listed_vertex",
     "match_around_it_in_flight",
     "match_around_the_commit_timestamp",
     "merge_equal_values",
     "read_while_the_intent_is_in_flight",
     "searching",
+    "skew_listed_reads",
     "validate_above_a_ceiling",
     "validate_at_a_deposed_leader",
     "write_after_the_round",
 ]
 
 VALUES = 4
+READ_VERTEX = "MATCH (v) WHERE elementId(v) = $other RETURN v.seen"
+READ_EDGES = "MATCH (v) WHERE elementId(v) = $other RETURN COUNT { (v)-[:LOOP]->() }"
 
 
 @dataclass(frozen=True)
@@ -71,23 +83,31 @@ class _Search:
         return asyncio.ensure_future(self.node.ask(commit))
 
 
+async def _begin(node: SimNode, own: Digest, other: Digest, reading: str) -> Any:
+    async def begin(cluster: KotobaCluster) -> Any:
+        transaction = cluster.begin_cypher(timeout_ms=60_000)
+        await transaction.run("MATCH (t {n: 1}) RETURN count(t)")
+        if reading:
+            await transaction.run(reading, {"other": cid_text(other)})
+        mark = "MATCH (o) WHERE elementId(o) = $own SET o.seen = true"
+        await transaction.run(mark, {"own": cid_text(own)})
+        return transaction
+
+    return await node.ask(begin)
+
+
 @asynccontextmanager
-async def searching(world: World) -> AsyncIterator[_Search]:
-    """Run the transaction up to its commit, and check the invariants after the block."""
+async def searching(world: World, reading: str = "") -> AsyncIterator[_Search]:
+    """Run the transaction up to its commit, and check the invariants after the block.
+
+    ``reading`` is a further statement, which may read ``$other``.
+    """
     watch = Watch(world)
     vertices = await at_home(world)
     leaders = {group: leading(world, group)[0] for group in vertices}
     home, group = next((a, b) for a, b in permutations(leaders, 2) if leaders[a] is leaders[b])
-
-    async def begin(cluster: KotobaCluster) -> Any:
-        transaction = cluster.begin_cypher(timeout_ms=60_000)
-        await transaction.run("MATCH (t {n: 1}) RETURN count(t)")
-        mark = "MATCH (o) WHERE elementId(o) = $own SET o.seen = true"
-        await transaction.run(mark, {"own": cid_text(vertices[home])})
-        return transaction
-
-    node = leaders[home]
-    yield _Search(node, home, vertices[home], group, vertices[group], await node.ask(begin))
+    node, own, other = leaders[home], vertices[home], vertices[group]
+    yield _Search(node, home, own, group, other, await _begin(node, own, other, reading))
     await at_rest(world, watch, History())
 
 
@@ -105,6 +125,30 @@ async def merge_equal_values(world: World) -> None:
     counted = await run(world.nodes[0], "MATCH (t:Tag) RETURN count(t)")
     assert counted.rows == [[VALUES]], "a value was created twice"
     await at_rest(world, watch, History())
+
+
+async def change_a_listed_vertex(world: World) -> None:
+    """A vertex that was read by its id changes before the round. It never matches the search."""
+    async with searching(world, READ_VERTEX) as search:
+        await update(search.node, search.other, seen=True)
+        await search.commit()
+
+
+async def add_to_a_listed_adjacency(world: World) -> None:
+    """A vertex whose edges were read gains one before the round."""
+    async with searching(world, READ_EDGES) as search:
+        await execute(search.node, CreateEdge("LOOP", search.other, search.other))
+        await search.commit()
+
+
+async def skew_listed_reads(world: World) -> None:
+    """Each of two transactions reads the vertex that the other marks, and both are prepared."""
+    async with searching(world, READ_VERTEX) as search:
+        opposite = await _begin(search.node, search.other, search.own, READ_VERTEX)
+        with held(TwoPhaseCommit, "_validate") as rounds:
+            commits = [search.commit(), replace(search, transaction=opposite).commit()]
+            await world.until(lambda: len(rounds) == 2, 1, "both are prepared", every=0.01)
+        assert sum(map(bool, await asyncio.gather(*commits))) == 1, "write skew, or no progress"
 
 
 async def write_after_the_round(world: World) -> None:

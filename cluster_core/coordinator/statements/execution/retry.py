@@ -295,7 +295,7 @@ class RetryLoop:
             if sent.write_sets and (has_long_lists or needs_segments(sent, limits)):
                 sent = segmented(sent, limits)
             elif self._outdated < UNLOCKED_ATTEMPTS and self.cluster_version() >= VALIDATION_ROUNDS:
-                sent = sent.with_unlocked_predicates()
+                sent = sent.with_unlocked_reads()
             self.activity.begin_commit()
             try:
                 return await self._context.writes.statement(sent, self.deadline)
