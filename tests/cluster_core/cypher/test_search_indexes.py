@@ -174,6 +174,7 @@ async def test_an_old_snapshot_sees_the_past(node, is_released):
     await rows_of(node, "MATCH (n {k: 1}) DETACH DELETE n CREATE (:Doc {k: 8, v: [0, 0]})")
     assert await value_of(node, NEAR) == [8, 2]
     index = await local_index(node, "near")
+    index.historic = None  # an earlier test may have left one
     if is_released:
         content = index.current
         content.structure.remove(content.rows.release(content.rows.watermark))
