@@ -115,8 +115,8 @@ class BoltHandler:
         self._transaction: CypherTransaction | None = None
         self._isolation = Isolation()
         self._default_filter = self._filter = NotificationFilter()
-        self._driver = ""
         """The notification filters of the connection and of the current transaction."""
+        self._driver = ""
         self._commits = False
         """True if the current message may already have committed something."""
         self._has_committed = False
