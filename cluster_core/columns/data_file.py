@@ -182,7 +182,7 @@ class DataFile:
     def _verified(self, extent: Extent, content: bytes) -> bytes:
         if len(content) != extent.size or crc32(content) != extent.checksum:
             self.is_damaged = True
-            raise CacheFailed("a file of the column cache is damaged; try again")
+            raise CacheFailed(f"the column cache's file {self.name} is damaged")
         self.budget.count_read(extent.size, is_repeated=extent.offset in self._read_before)
         self._read_before.add(extent.offset)
         return content

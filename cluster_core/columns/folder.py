@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import weakref
 from _thread import start_new_thread
 from abc import ABC, abstractmethod
@@ -26,6 +27,8 @@ __all__ = ["DiskFolder", "File", "Folder", "MemoryFolder"]
 T = TypeVar("T")
 
 _MANIFEST: Final = "manifest"
+_OWN_NAME: Final = re.compile(r"manifest(\.new)?|scratch|[0-9]+\.data")
+"""Nothing else is deleted: an operator may have linked the folder to one that has other files."""
 _READERS: Final = 4
 _UNSYNCED_BYTES_MAX: Final = 32 << 20
 """More dirty pages would delay the syncs of the Raft log, which is on the same disk."""
@@ -62,7 +65,7 @@ class Folder(ABC):
 
     @abstractmethod
     def manifest(self) -> bytes | None:
-        """Return None if it is missing or damaged."""
+        """Return None if it is missing, and no bytes if it is damaged."""
 
     @abstractmethod
     def publish(self, manifest: bytes, files: Collection[str]) -> None:
@@ -147,13 +150,17 @@ class DiskFolder(Folder):
         return _DiskFile(self._path / name, 0)
 
     def manifest(self) -> bytes | None:
-        return read_sidecar(self._path / _MANIFEST, bytes)
+        path = self._path / _MANIFEST
+        return (read_sidecar(path, bytes) or b"") if path.exists() else None
 
     def publish(self, manifest: bytes, files: Collection[str]) -> None:
         if not write_sidecar(self._path / _MANIFEST, manifest):
             raise OSError("the manifest cannot be written")
-        for name in set(os.listdir(self._path)) - {_MANIFEST, *files}:
+        for name in self._own_names() - {_MANIFEST, *files}:
             self.remove(name)
+
+    def _own_names(self) -> set[str]:
+        return set(filter(_OWN_NAME.fullmatch, os.listdir(self._path)))
 
     def remove(self, name: str) -> None:
         with suppress(OSError):
@@ -161,13 +168,16 @@ class DiskFolder(Folder):
 
     def clear(self, *, but: Collection[str] = ()) -> None:
         with suppress(OSError):
-            for name in [_MANIFEST, *os.listdir(self._path)]:
+            for name in [_MANIFEST, *self._own_names()]:
                 if name not in but:
                     self.remove(name)
             self._path.rmdir()
 
     def free_bytes(self) -> int:
-        return free_bytes(str(self._path.parent))
+        try:
+            return free_bytes(str(self._path))  # it may be a file system of its own
+        except FileNotFoundError:
+            return free_bytes(str(self._path.parent))
 
     async def close(self) -> None:
         await self.writing(lambda: None)

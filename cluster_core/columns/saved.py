@@ -103,6 +103,8 @@ class SavedGenerations:
             if (content := await self.folder.writing(self.folder.manifest)) is None:
                 self.condemn()  # a crash may have left the file of a build
                 return None
+            if not content:
+                raise ValueError("their manifest is damaged")
             manifest = msgspec.msgpack.decode(content, type=Manifest)
             if manifest.owner != self.owner():
                 raise ValueError("they belong to another store, mode or release")
@@ -112,7 +114,7 @@ class SavedGenerations:
         except NoRoom:
             raise
         except (OSError, ValueError, msgspec.DecodeError, CacheFailed) as error:
-            log.info("the files of the column cache are not used: %s", error)
+            log.info("the files of the column cache are not used, and it is built again: %s", error)
             self.condemn()
             return None
         generation.complete(manifest.watermark)

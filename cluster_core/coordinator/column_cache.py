@@ -509,7 +509,7 @@ class ColumnCache:
             self._start_deriving(current.generation)
         except DiskFull as error:
             if not self._metrics.is_too_large:
-                log.warning("%s; Cypher reads the store", error)
+                log.warning("%s; free disk space, or Cypher has to read the store", error)
             self._budget.report_shortage(of_disk=True)
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)

@@ -120,7 +120,8 @@ class SavedCopies:
         """Remove the copies of all other indexes, and what an interrupted save has left."""
         with suppress(OSError):
             for entry in list(self._folder.iterdir()):
-                if entry.name not in map(str, indexes):
+                is_own = entry.name.removesuffix(".new").isdecimal()
+                if is_own and entry.name not in map(str, indexes):
                     shutil.rmtree(entry, ignore_errors=True)
             self._folder.rmdir()  # only if it is empty
 

@@ -268,7 +268,7 @@ async def test_a_tail_that_is_saved_row_by_row_has_few_runs(path):
 async def test_a_name_that_is_not_unicode_does_not_prevent_a_save(path):
     async with started(path, TINY) as node:
         assert await rows_of(node, "MATCH (a:A) RETURN count(a[$name])", name="\ud800") == [[0]]
-    assert DiskFolder(path / "columns").manifest() is not None
+    assert DiskFolder(path / "columns").manifest()
 
 
 async def test_files_that_are_deleted_under_a_server_are_written_again(prepared, path, monkeypatch):
