@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, S
 from typing import Any, Final
 
 from cluster_core.common.deadlines import within
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of, title_of
 from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
@@ -42,11 +43,13 @@ class Router:
         rpc: PeerRpc,
         tables: dict[GroupId, GroupTable],
         cluster_version: Callable[[], int],
+        partitions: Partitions,
     ) -> None:
         self.host = host
         self.node_id: Final = host.node_id
         self.rpc = rpc
         self.tables = tables
+        self.partitions: Final = partitions
         self.cluster_version = cluster_version
         """Returns the newest protocol that every member supports (``common/versions.py``)."""
         self._hints: dict[GroupId, NodeId] = {}
@@ -66,12 +69,15 @@ class Router:
             raise NoLeader(f"{self.node_id} does not lead {title_of(group)}")
         return replica, replica.evaluation
 
+    def local_replicas(self) -> list[Replica]:
+        """This server's replicas of :attr:`partitions`, in the order of their groups."""
+        found = map(self.host.replicas.get, self.partitions.groups)
+        return [replica for replica in found if replica is not None]
+
     def led_here(self) -> list[GroupId]:
         """The partition groups that this server leads and may evaluate writes for."""
         return [
-            group
-            for group, replica in self.host.replicas.items()
-            if replica.evaluation is not None and group != META_GROUP
+            replica.group for replica in self.local_replicas() if replica.evaluation is not None
         ]
 
     def leader(self, group: GroupId) -> NodeId | None:

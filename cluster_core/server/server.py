@@ -26,6 +26,7 @@ from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import (
     Engine,
     HttpGet,
@@ -268,7 +269,11 @@ class Server:
             self.host, self.closed, self.initial_cluster.partition_count
         )
         self.router = Router(
-            self.host, self.rpc, self.tables, lambda: self.member_directory.members.cluster_version
+            self.host,
+            self.rpc,
+            self.tables,
+            lambda: self.member_directory.members.cluster_version,
+            Partitions(0, self.initial_cluster.partition_count),
         )
         self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
         self.heartbeats = CoalescedHeartbeats(
