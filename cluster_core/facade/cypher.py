@@ -53,7 +53,7 @@ class CypherApi(FacadeBase):
     ) -> Awaitable[Statement]:
         return self.lifecycle.retry_read(
             deadline,
-            lambda node: node.statements.prepare(text, parameters, integer_ids=integer_ids),
+            lambda node: node.default.statements.prepare(text, parameters, integer_ids=integer_ids),
         )
 
     async def execute_cypher(
@@ -95,7 +95,7 @@ class CypherApi(FacadeBase):
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
         def run(node: Server) -> Awaitable[CypherResult]:
-            return node.statements.run(
+            return node.default.statements.run(
                 prepared,
                 freshness,
                 as_of,
@@ -133,7 +133,7 @@ class CypherApi(FacadeBase):
         """
         self._cypher_deadline(timeout_ms)  # validates the timeout
         freshness = Freshness(consistency, session, max_staleness_ms)
-        return self.node.statements.begin(
+        return self.node.default.statements.begin(
             freshness,
             read_only=read_only,
             timeout_ms=timeout_ms,

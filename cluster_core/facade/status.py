@@ -73,7 +73,7 @@ class StatusApi(FacadeBase):
             syncs=node.host.syncs,
             flushes=node.host.flushes,
             delays=node.host.delays,
-            failures=node.writes.failures,
+            failures=node.default.writes.failures,
             leader_changes=node.events.leader_changes,
             peers_connected=len(node.relay.direct),
             replicas_diverged=sum(map(len, node.comparison.distrusted().values())),

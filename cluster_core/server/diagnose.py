@@ -95,7 +95,7 @@ class Diagnostics:
             timekeepers=node.member_directory.members.timekeepers,
             rebalancing=rebalancing,
             indexes=indexes or (),
-            restore=node.restores.known(),
+            restore=node.default.restores.known(),
             backups=node.backups.known(),
             pins=node.backups.pins.known(),
             follow=node.following.known(),
@@ -104,7 +104,7 @@ class Diagnostics:
 
     async def _indexes(self) -> list[IndexStatus]:
         """Fetch the statuses of the unfinished constraints: no index can be conflicted."""
-        table = self._node.indexes
+        table = self._node.default.indexes
         return await table.progress.statuses(
             [one for one in table.cache().changing.values() if is_constraint(one)]
         )

@@ -122,7 +122,7 @@ def status_of(cluster: ServerView) -> ClusterStatus:
         partitions=_partitions(node),
         replication=_replication(node),
         storage=_storage(cluster),
-        mode=node.mode().name,
+        mode=node.default.mode().name,
         pins=node.backups.pins.known(),
         follow=node.following.known(),
         upgrade=node.cluster_version.status(),
@@ -286,8 +286,8 @@ def _replication(node: Server) -> ReplicationStatus:
         is_healthy=all(lag < bound_ms for lag in lags.values()),
         replication_lag_ms=lags,
         total_queued_operations=sum(replica.queued for replica in node.host.replicas.values()),
-        operations_processed=node.writes.processed,
-        operations_failed=node.writes.failures.total(),
+        operations_processed=node.default.writes.processed,
+        operations_failed=node.default.writes.failures.total(),
     )
 
 

@@ -92,6 +92,8 @@ async def test_search_indexes_are_listed_with_the_progress_of_this_server(server
             "near": ("vector", ["v"], "ready"),
             "along": ("vector", ["v"], "ready"),
         }
-        monkeypatch.setattr(cluster.node.searches, "population", lambda _: ("building", 40.0, ""))
+        monkeypatch.setattr(
+            cluster.node.default.searches, "population", lambda _: ("building", 40.0, "")
+        )
         progress = {(one.state, one.population_percent) for one in await db.indexes()}
         assert progress == {("building", 40.0)}

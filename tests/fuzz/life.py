@@ -154,10 +154,12 @@ async def _terminate(cluster: KotobaCluster, *, servers: list[NodeName]) -> None
 async def _read_versions(cluster: KotobaCluster) -> None:
     """Read a snapshot and recent changes, as the column cache does."""
     node = cluster.node
-    point = (await node.reads.snapshot(within(5))).point
-    for server, partitions in node._versions.by_server(sorted(point.applied), point).items():
+    point = (await node.default.reads.snapshot(within(5))).point
+    for server, partitions in node.default._versions.by_server(
+        sorted(point.applied), point
+    ).items():
         for since in None, point.timestamp - 1:
-            async for _ in node._versions.pages(server, partitions, point, since, {}):
+            async for _ in node.default._versions.pages(server, partitions, point, since, {}):
                 pass
 
 
@@ -227,7 +229,7 @@ async def _mend(world: World, vertices: Sequence[Digest]) -> None:
 async def _mend_what_is_led(cluster: KotobaCluster) -> None:
     for group, replica in sorted(cluster.node.host.replicas.items()):
         if group != META_GROUP and replica.evaluation is not None:
-            await cluster.node.edge_repair._repair(replica, replica.evaluation)
+            await cluster.node.default.edge_repair._repair(replica, replica.evaluation)
 
 
 async def _use_the_graph(node: SimNode, vertices: Sequence[Digest]) -> None:
@@ -299,7 +301,7 @@ async def _follow_piece_by_piece(world: World) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(feed, "TIMESTAMP_CHANGES", 1)
         for node in world.nodes:
-            patch.setattr(node.cluster.node.feed, "_limit", 1)
+            patch.setattr(node.cluster.node.default.feed, "_limit", 1)
             await follow(node, first.timestamp, 18, entities=True)
 
 

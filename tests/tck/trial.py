@@ -87,7 +87,7 @@ class Trial:
 
     async def _close_cache(self, statement: str) -> None:
         """Let a trial run of the statement derive what it needs. Then save and close the cache."""
-        transaction, cache = self._node.begin_cypher(), self._node.node.statements.columns
+        transaction, cache = self._node.begin_cypher(), self._node.node.default.statements.columns
         with suppress(KotobaError):
             await transaction.run(statement, self._parameters)
         transaction.rollback()

@@ -216,7 +216,7 @@ async def test_an_internal_error_is_answered_and_releases_its_slot(
     await node.cluster.create_key("root", "admin", digest_of("root"))
     with monkeypatch.context() as patch:
         patch.setattr(node.cluster.node.host, "record_cache", None)
-        patch.setattr(node.cluster.node.queries._reads, "record_cache", None)
+        patch.setattr(node.cluster.node.default.queries._reads, "record_cache", None)
         assert status_of(await line.get(path, "Authorization: Bearer root")) == 500
     assert status_of(await line.get(path, "Authorization: Bearer root")) == 200
 

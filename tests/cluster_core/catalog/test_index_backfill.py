@@ -217,7 +217,7 @@ async def test_a_statement_that_waits_for_a_build_shows_its_progress(
     cluster: KotobaCluster, statement: str
 ) -> None:
     await execute(cluster, [CreateNode(("A",), {"p": 1})])
-    claims = HeldUp(cluster.node._index_builder._unique._claims, "send")
+    claims = HeldUp(cluster.node.default._index_builder._unique._claims, "send")
     await cluster.declare_index("A", "p", unique=True)
     waiting = asyncio.ensure_future(cluster.execute_cypher(statement))
     async with asyncio.timeout(BUILD_S):

@@ -143,7 +143,7 @@ async def test_a_saved_column_is_not_decoded_again(path, monkeypatch):
     days = "MATCH (b:B) RETURN sum(b.n), max(b.day), max(b.place.x), max(b.text), max(b.tags)"
     async with started(path, 1 << 20) as node:
         await rows_of(node, "MATCH (a:A)-[:T]->(b) SET b += properties(a)")
-        node.node.statements.columns._discard()
+        node.node.default.statements.columns._discard()
         expected = await rows_of(node, days)
     decoded, payloads = [], Table.payloads
     monkeypatch.setattr(
@@ -158,7 +158,7 @@ async def test_a_dictionary_that_exceeds_a_lowered_budget_is_not_loaded(
     prepared, path, monkeypatch
 ):
     def strings_in(node):
-        column = node.node.statements.columns._budget.current.saved.columns[True, "text"]
+        column = node.node.default.statements.columns._budget.current.saved.columns[True, "text"]
         return sum(extent.size for extent in column.strings)
 
     monkeypatch.setattr(properties, "OVERSHOOT_BYTES", 0)
@@ -213,7 +213,7 @@ async def test_a_disk_that_refuses_writes_changes_no_answer(prepared, path, monk
         await rows_of(node, "MATCH (b:B) SET b.m = b.n")
         assert await rows_of(node, "MATCH (b:B)--(a) RETURN sum(b.m)") == [[399 * 400]]
         assert node.node.column_metrics.misses == 0
-        node.node.statements.columns._discard()
+        node.node.default.statements.columns._discard()
         assert await answers(node) == prepared[1]
         (issue,) = [it for it in await node.issues() if it.code == "column_cache_too_small"]
         assert "lacks disk space" in issue.summary
@@ -254,7 +254,7 @@ async def test_nor_are_they_once_the_logs_of_the_store_have_caught_up(prepared, 
 async def test_a_tail_that_is_saved_row_by_row_has_few_runs(path):
     total = "MATCH (b:B) RETURN count(*), sum(b.n)"
     async with started(path, TINY) as node:
-        cache = node.node.statements.columns
+        cache = node.node.default.statements.columns
         for number in range(40):
             await rows_of(node, "CREATE (:B {n: $n})", n=number)
             expected = await rows_of(node, total)
@@ -275,7 +275,9 @@ async def test_files_that_are_deleted_under_a_server_are_written_again(prepared,
     monkeypatch.setattr(column_cache, "SAVE_S", 0)
     async with started(path, TINY) as node:
         assert await answers(node) == prepared[1]
-        async with node.node.statements.columns._files._saving:  # a save would add files meanwhile
+        async with (
+            node.node.default.statements.columns._files._saving
+        ):  # a save would add files meanwhile
             shutil.rmtree(data_file(path).parent)
         await until(lambda: node.node.column_metrics.builds == 2)
         assert await answers(node) == prepared[1]
@@ -295,8 +297,8 @@ async def test_a_short_statement_reads_the_store_until_it_pays_to_read_back(path
     async with started(path, 1 << 20) as node:
         count, metrics = "MATCH (a:A) RETURN count(*)", node.node.column_metrics
         await rows_of(node, count)
-        await node.node.statements.columns._deriving
-        node.node.statements.columns.latest.shrink(0)
+        await node.node.default.statements.columns._deriving
+        node.node.default.statements.columns.latest.shrink(0)
         monkeypatch.setattr(store, "OFFERED_BYTES_MIN", 4_000)
         misses = []
         for _ in range(12):

@@ -82,12 +82,12 @@ async def test_lists_survive_eviction_reopening_and_compaction(tmp_path, monkeyp
         await rows_of(node, "MATCH (a:A {k: 3}), (b:A {k: 5}) SET a += b {.texts, .floats}")
         expected = await stored_answers(node, statements)
         await check(node)
-        node.node.statements.columns.latest.shrink(0)
+        node.node.default.statements.columns.latest.shrink(0)
         await check(node)
     async with started(tmp_path, 1 << 24) as node:
         await check(node)
         assert node.node.column_metrics.reopenings == 1
-        cache = node.node.statements.columns
+        cache = node.node.default.statements.columns
         before = cache.latest
         await cache.build(cache._current.point)
         assert before.tail_rows > cache.latest.tail_rows == 0

@@ -65,7 +65,7 @@ async def node():
 
 
 def generation_of(node):
-    return node.node.statements.columns.latest
+    return node.node.default.statements.columns.latest
 
 
 def lose_the_file(generation):

@@ -153,7 +153,7 @@ async def test_a_weight_that_has_become_bad_is_refused(node):
 
 
 async def test_a_subgraph_counts_toward_the_budget_and_is_evicted(node, projected):
-    cache = node.node.statements.columns
+    cache = node.node.default.statements.columns
     await rows_of(node, "MATCH (n) RETURN count(n)")
     await cache._deriving
     cache.latest.shrink(0)  # the records, which no algorithm reads

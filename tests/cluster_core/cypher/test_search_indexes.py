@@ -48,7 +48,7 @@ async def node(server):
 
 async def local_index(node, name):
     await rows_of(node, "CALL db.awaitIndex($name)", name=name)
-    return node.node.searches.of(node.node.indexes.cache().searches[name])
+    return node.node.default.searches.of(node.node.default.indexes.cache().searches[name])
 
 
 async def test_show_lists_labels_properties_and_progress(node):
@@ -128,7 +128,7 @@ async def test_search_indexes_wait_for_the_cluster_version(server, monkeypatch):
 
 async def test_a_search_index_is_no_property_index(node):
     assert {index.kind for index in await node.indexes()} == {"fulltext", "vector"}
-    assert node.node.indexes.cache().maintained() == ({}, {})
+    assert node.node.default.indexes.cache().maintained() == ({}, {})
     assert await value_of(node, "MATCH (n:Doc {text: 'fox w2'}) RETURN n.k") == 2
 
 

@@ -98,7 +98,7 @@ async def test_vectors_beyond_the_budget_are_read_back_without_decoding(nodes, m
     statement += "RETURN id, s ORDER BY id"
     for node in nodes:
         await rows_of(node, "MATCH ()-[r:R]->() SET r.w = r.v")
-    nodes[0].node.statements.columns._discard()
+    nodes[0].node.default.statements.columns._discard()
     first, stored = [await rows_of(it, statement, q=QUERY) for it in nodes]
     decoded, fill = [], VectorColumn._fill
     monkeypatch.setattr(VectorColumn, "_fill", lambda *it: decoded.extend(it[2]) or fill(*it))

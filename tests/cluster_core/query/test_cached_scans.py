@@ -175,7 +175,7 @@ async def test_a_short_scan_does_not_build_the_cache() -> None:
 async def test_edges_are_read_from_the_store_if_the_cache_omits_any(served) -> None:
     async with graph(random.Random(0)) as node:
         await now(node)
-        node.node.statements.columns.latest.saved.base.omits_edges = True
+        node.node.default.statements.columns.latest.saved.base.omits_edges = True
         served.clear()
         assert (await node.execute_query(Count(of="edges"))).rows[0].count == 144
         assert not served

@@ -44,7 +44,7 @@ async def pressure(node):
 async def test_caches_give_way_and_come_back(monkeypatch):
     monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
     async with single_node(CONFIG) as node:
-        used, columns = node.memory.used_bytes, node.node.statements.columns
+        used, columns = node.memory.used_bytes, node.node.default.statements.columns
         total = "MATCH (t:Text) RETURN sum(t.n)"
         await rows(node, TEXTS, count=200)
         (found,) = (await node.execute_query(FindNodes(labels=("Text",), limit=1))).rows

@@ -63,7 +63,7 @@ async def hub_with(cluster: KotobaCluster, edges: int) -> tuple[Digest, list[Dig
 
 
 def deletion_of(cluster: KotobaCluster) -> EdgeDeletion:
-    return cluster.node.executor._transactions._deletion
+    return cluster.node.default.executor._transactions._deletion
 
 
 def unfinished(replica: Replica) -> bool:

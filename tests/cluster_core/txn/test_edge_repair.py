@@ -107,7 +107,9 @@ async def test_a_half_that_is_still_an_intent_is_repaired_too() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(edge_repair, "LOOK_EVERY_S", 0.01)  # ahead of the sweep
         async with running(disk) as node:
-            await until(node, lambda one: node.node.edge_repair.is_done(one) and not one.intents)
+            await until(
+                node, lambda one: node.node.default.edge_repair.is_done(one) and not one.intents
+            )
             assert node.engine is not None
             assert halves(node.engine) == (set(), set())
 
@@ -133,7 +135,7 @@ async def test_the_source_half_is_authoritative_while_the_target_exists(half: st
     )
     async with running(disk) as node:
         assert node.engine is not None
-        await until(node, node.node.edge_repair.is_done)
+        await until(node, node.node.default.edge_repair.is_done)
         left = {id_of(edge)} if half == "entry" else set()
         assert halves(node.engine) == (left, left)
         await execute(node, [DeleteNode(source, detach=half == "entry")])
@@ -169,7 +171,9 @@ async def test_a_transaction_that_lost_some_of_its_segments_leaves_whole_edges()
             )
     lose(disk, *(keys.table_prefix(group, keys.RECORD) for group in (SOURCE, TARGET)))
     async with running(disk) as node:
-        await until(node, lambda one: node.node.edge_repair.is_done(one) and not one.intents)
+        await until(
+            node, lambda one: node.node.default.edge_repair.is_done(one) and not one.intents
+        )
         assert node.engine is not None
         outgoing, incoming = links(node.engine, keys.OUT), links(node.engine, keys.IN)
         assert 0 < len(outgoing) < 64

@@ -203,7 +203,7 @@ async def test_a_retry_finds_the_result_written_by_a_server_without_key_claims(
     for one in (vertex, stranger):
         change, key = UpdateNode(one, {"n": 1}), str(home(one))
         item = Item(home(one), change, b"", request_name("", key), fingerprint(change))
-        first = await cluster.node.executor.execute_one(item, within(10))
+        first = await cluster.node.default.executor.execute_one(item, within(10))
         await cluster.execute_operation(UpdateNode(one, {"n": 2}))
         assert await cluster.execute_operation(change, idempotency_key=key) == first
         assert await n_of(cluster, one) == 2

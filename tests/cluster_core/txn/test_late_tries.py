@@ -39,7 +39,7 @@ async def vertex_in(cluster: KotobaCluster, partition: int) -> Digest:
 async def test_a_late_attempt_does_not_recreate_a_deleted_edge(
     cluster: KotobaCluster, target_partition: int
 ) -> None:
-    writes, executor = cluster.node.writes, cluster.node.executor
+    writes, executor = cluster.node.default.writes, cluster.node.default.executor
     source, target = await vertex_in(cluster, 1), await vertex_in(cluster, target_partition)
     item = writes._item(CreateEdge("KNOWS", source, target))
     assert item is not None

@@ -37,7 +37,7 @@ def partitions(cluster: KotobaCluster) -> list[Replica]:
 
 
 def recovery(cluster: KotobaCluster) -> Recovery:
-    return cluster.node._sweep._recovery
+    return cluster.node.default.recovery
 
 
 def intents(number: int, home: GroupId) -> list[Intent]:
@@ -135,6 +135,6 @@ async def test_a_participant_that_definitely_refused_is_not_contacted(
     with pytest.raises(NotFound):
         await cluster.execute_transaction([*operations, BatchOperation(DeleteNode(missing))])
     await until(lambda: not any(replica.intents for replica in partitions(cluster)))
-    await until(lambda: not cluster.node._resolver._tasks)
+    await until(lambda: not cluster.node.default._resolver._tasks)
     assert not cluster.node.host.replicas[held + 1].table(keys.REFUSAL)
     assert await count(cluster, "nodes") == 0

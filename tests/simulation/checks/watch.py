@@ -185,7 +185,9 @@ class Watch:
     def indexes_are_settled(self) -> bool:
         """Return True if every index that any server knows is READY."""
         founded = [node.founded for node in self._world.nodes]
-        known = [one for node in founded if node is not None for one in node.indexes.known()]
+        known = [
+            one for node in founded if node is not None for one in node.default.indexes.known()
+        ]
         return all(one.state is IndexState.READY for one in known)
 
 

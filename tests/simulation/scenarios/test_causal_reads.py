@@ -77,7 +77,7 @@ def test_a_session_that_keeps_reading_after_a_write_returns_to_closed_snapshots(
 def test_the_closed_snapshot_is_found_without_visiting_every_partition():
     async def scenario(world):
         await counters(world)
-        follower_reads = world.nodes[0].cluster.node.follower_reads
+        follower_reads = world.nodes[0].cluster.node.default.follower_reads
         point = follower_reads.newest(0)
         with calls_of(ClosedTimestamps, "of") as visits:
             assert follower_reads.newest(0) is point

@@ -170,8 +170,8 @@ def test_a_partition_whose_mode_changes_between_pages_is_refused():
         await transact(node, *(CreateNode((), {"n": n}) for n in range(5)))
 
         async def read(cluster):
-            point = (await cluster.node.reads.snapshot(world.loop.time() + 5)).point
-            pages = cluster.node._versions.pages(node.name, [0], point, None, {})
+            point = (await cluster.node.default.reads.snapshot(world.loop.time() + 5)).point
+            pages = cluster.node.default._versions.pages(node.name, [0], point, None, {})
             assert (await anext(pages)).after
             replica = replica_of(node, 1)
             replica.mode = replica.mode.next("open")
@@ -193,7 +193,7 @@ def test_a_build_takes_the_visible_version_wherever_pages_split_a_history(page_b
             await node.ask(lambda cluster: cluster.execute_cypher(statement))
 
         async def snapshot(cluster):
-            return (await cluster.node.reads.snapshot(world.loop.time() + 5)).point
+            return (await cluster.node.default.reads.snapshot(world.loop.time() + 5)).point
 
         await write("UNWIND range(0, 3) AS k CREATE ({k: k, n: 0})")
         for _ in range(4):
@@ -205,7 +205,7 @@ def test_a_build_takes_the_visible_version_wherever_pages_split_a_history(page_b
         await write("MATCH (v {k: 1}) DELETE v CREATE ({k: 4, n: 0})")
 
         async def visible(cluster):
-            pages = cluster.node._versions.pages(node.name, [0], point, None, {})
+            pages = cluster.node.default._versions.pages(node.name, [0], point, None, {})
             found = [column_cache._visible(page, point.timestamp) async for page in pages]
             return [record for _, _, records in found for record in records]
 
@@ -213,7 +213,7 @@ def test_a_build_takes_the_visible_version_wherever_pages_split_a_history(page_b
             patch.setattr(version_source, "PAGE_BYTES", page_bytes)
             records = await node.ask(visible)
         prefix = keys.table_prefix(1, keys.ENTITY)
-        stored = node.cluster.node.reads.engine.scan(DATA, prefix, keys.after(prefix))
+        stored = node.cluster.node.default.reads.engine.scan(DATA, prefix, keys.after(prefix))
         batches = mvcc.visible_batches(stored, point.timestamp)
         assert records == [record for _, batch in batches for _, record in batch]
         assert len(records) == 3
@@ -249,7 +249,7 @@ def test_the_cache_of_a_restored_graph_is_built_unasked(monkeypatch):
         await restoring.come_to(world, "done")
         await asyncio.sleep(3)
         assert metrics_of(node).builds == 1
-        assert node.cluster.node.statements.columns.latest.edges.base_end > 1
+        assert node.cluster.node.default.statements.columns.latest.edges.base_end > 1
 
     play_cached(scenario, 0, nodes=1)
 
@@ -284,7 +284,7 @@ def test_a_graph_that_outgrows_the_budget_is_still_read_from_the_cache(monkeypat
             assert await cached(node) == list(range(n + 1))
             await asyncio.sleep(0.01)
             assert metrics_of(node).size_bytes <= 3_000
-        assert node.cluster.node.statements.columns.latest.saved.base.size_bytes > 4 * 3_000
+        assert node.cluster.node.default.statements.columns.latest.saved.base.size_bytes > 4 * 3_000
         assert metrics_of(node).is_too_large
         await asyncio.sleep(budget.SHORTAGE_S + 2)
         assert not metrics_of(node).is_too_large
@@ -298,7 +298,7 @@ def test_replaced_generations_count_while_statements_read_them():
         await populated(world)
         node = world.nodes[0]
         await cached(node)
-        columns = node.cluster.node.statements.columns
+        columns = node.cluster.node.default.statements.columns
         view = GraphView(columns.latest, columns.latest.floor, (), None, None)
         await view.hold_vertices()
         columns._discard()
@@ -320,7 +320,7 @@ def test_property_names_do_not_accumulate(monkeypatch):
         node = world.nodes[0]
         for number in range(10):
             assert await cached(node, f"MATCH (v) RETURN count(v.p{number})") == [0]
-        assert len(node.cluster.node.statements.columns.latest._derived) <= 5
+        assert len(node.cluster.node.default.statements.columns.latest._derived) <= 5
 
     play_cached(scenario, 0, nodes=1)
 
@@ -352,7 +352,7 @@ def test_finished_statements_release_their_generation_without_the_garbage_collec
             opened = cluster.begin_cypher()
             await opened.run("MATCH (v) OPTIONAL MATCH (v)-->(w) RETURN sum(v.n), count(w)")
             assert cluster.node.column_metrics.hits == 3
-            columns = cluster.node.statements.columns
+            columns = cluster.node.default.statements.columns
             released = [weakref.ref(it) for it in (columns.latest, columns.latest.vertices)]
             columns._replace(None)
             assert [it() for it in released] == [None, None]
@@ -400,7 +400,7 @@ def test_the_cache_outlives_a_replica_that_catches_up_by_snapshot():
         await paused
         await settle(world, 2)
         assert replica_of(node, 1) is not before
-        node.cluster.node.statements.columns._built = None  # the store is not scanned again
+        node.cluster.node.default.statements.columns._built = None  # the store is not scanned again
         assert await cached(node) == [20]
 
     play_cached(scenario, 0, config=replace(IDLE, partition_count=1))

@@ -152,7 +152,7 @@ def test_a_closed_timestamp_names_the_index_that_replicas_must_have_applied() ->
         await asyncio.sleep(CLOSED_S)
         node = world.nodes[1].cluster.node
         partitions = range(node.initial_cluster.partition_count)
-        point = node.follower_reads.newest(1)
+        point = node.default.follower_reads.newest(1)
         assert point is not None
         assert sorted(point.applied) == list(partitions)
         for partition, index in point.applied.items():

@@ -62,7 +62,7 @@ def test_a_restarted_server_advances_its_saved_copy_and_a_drop_removes_it():
             await searched(node)
         await asyncio.sleep(SAVED_S)
         assert not any(it.search_folder.exists() for it in world.nodes)
-        assert not node.cluster.node.searches.local
+        assert not node.cluster.node.default.searches.local
 
     play_searched(scenario, 0)
 
@@ -240,7 +240,7 @@ def test_a_small_index_is_online_when_it_is_created_and_is_freed_however_soon_it
             assert (await cypher(node, "SHOW INDEXES YIELD state")).rows == [["ONLINE"]]
             await cypher(node, "DROP INDEX near")
         await asyncio.sleep(2 * SAVED_S)
-        assert not node.cluster.node.searches.local
+        assert not node.cluster.node.default.searches.local
 
     play_searched(scenario, 0)
 

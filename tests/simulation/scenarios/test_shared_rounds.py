@@ -132,7 +132,7 @@ def test_a_failed_runner_costs_at_most_one_timeout(fault: str, sent: Sent) -> No
         elif fault == "pause":
             paused = asyncio.ensure_future(runner.pause(1))
         else:
-            runner.cluster.node.reads.rounds._remote._grant = lambda *_: None
+            runner.cluster.node.default.reads.rounds._remote._grant = lambda *_: None
         latencies = await read_everywhere(world, reads=60, nodes=others)
         slow = [seconds for seconds in latencies if seconds > GRANT_TIMEOUT_S / 2]
         assert len(slow) == (0 if fault == "crash" else 2 * len(others))
@@ -147,13 +147,13 @@ def test_a_stopping_server_starts_no_round_for_another(sent: Sent) -> None:
     async def scenario(world: World) -> None:
         await at_home(world)
         runner, reader, _ = world.nodes
-        await runner.ask(lambda cluster: cluster.node.reads.close())
+        await runner.ask(lambda cluster: cluster.node.default.reads.close())
         delegate(reader, runner)
         sent.clear()
         reading = asyncio.ensure_future(snapshot(reader))
         await asyncio.sleep(GRANT_TIMEOUT_S / 2)
         assert sent == {(reader.name, "snapshot.ticket", runner.name): 1}
-        del reader.cluster.node.reads.rounds._delegator.choose
+        del reader.cluster.node.default.reads.rounds._delegator.choose
         await reading
 
     play_steadily(scenario)

@@ -54,9 +54,11 @@ def test_a_snapshot_without_barriers_is_invalidated_by_a_concurrent_write() -> N
 
 def test_a_snapshot_takes_one_round_until_somebody_writes() -> None:
     async def takes_one_round(cluster: KotobaCluster) -> bool:
-        cluster.node.reads.rounds.runner._lead = 300 << 16  # above all clocks: the logs decide
+        cluster.node.default.reads.rounds.runner._lead = (
+            300 << 16
+        )  # above all clocks: the logs decide
         deadline = asyncio.get_running_loop().time() + 5
-        return (await cluster.node.reads.snapshot(deadline)).verified is None
+        return (await cluster.node.default.reads.snapshot(deadline)).verified is None
 
     async def scenario(world: World) -> None:
         await settle(world, AT_HOME_S)
@@ -119,7 +121,9 @@ def test_concurrent_readers_share_a_round(monkeypatch: pytest.MonkeyPatch) -> No
 
         async def look(cluster: KotobaCluster) -> int:
             deadline = asyncio.get_running_loop().time() + 5
-            found = await asyncio.gather(*(cluster.node.reads.snapshot(deadline) for _ in range(9)))
+            found = await asyncio.gather(
+                *(cluster.node.default.reads.snapshot(deadline) for _ in range(9))
+            )
             return len({snapshot.point.timestamp for snapshot in found})
 
         monkeypatch.setattr(SnapshotRunner, "_ask", counted)
@@ -149,7 +153,7 @@ def test_a_reader_that_is_refused_for_ever_leaves_the_clocks_near_wall_time(
         async def look(cluster: KotobaCluster) -> None:
             deadline = asyncio.get_running_loop().time() + 2
             with pytest.raises(NoLeader):
-                await cluster.node.reads.rounds.now(deadline)
+                await cluster.node.default.reads.rounds.now(deadline)
 
         monkeypatch.setattr(SnapshotResponder, "respond", refuse)
         await reader.ask(look)

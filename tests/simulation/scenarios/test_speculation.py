@@ -98,7 +98,7 @@ def test_a_write_builds_no_search_index_for_a_closed_snapshot():
         await run("CREATE (:Note {text: 'graph'})")
         await run(text)
         await asyncio.sleep(speculation.CLOSED_S)
-        (index,) = world.nodes[0].cluster.node.searches.local.values()
+        (index,) = world.nodes[0].cluster.node.default.searches.local.values()
         index.discard()
         await run("CALL db.index.fulltext.queryNodes('notes', 'graph')")
         assert (await run(text), index.historic) == ([["graph"]], None)

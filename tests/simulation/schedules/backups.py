@@ -291,7 +291,7 @@ async def a_transaction_is_undecided(world: World) -> None:
     """A backup includes an acknowledged transaction whose intents are unresolved."""
     archive = await Archive(world).open()
     await asyncio.sleep(CLOSED_S)
-    held = [HeldUp(node.cluster.node.participant, "resolve") for node in world.nodes]
+    held = [HeldUp(node.cluster.node.default.participant, "resolve") for node in world.nodes]
     written = await write(world.nodes[0], *archive.vertices[:2])
     await archive.ask()
     await asyncio.sleep(CLOSED_S)
@@ -381,7 +381,7 @@ async def a_restore_comes_between(world: World) -> None:
     await node.ask(lambda cluster: cluster.restore(archive.target.url, cluster="c1"))
     with pytest.raises(Unavailable, match="being restored"):
         await archive.ask()
-    await world.until(lambda: node.cluster.node.mode().name == "open", 30, "it is open")
+    await world.until(lambda: node.cluster.node.default.mode().name == "open", 30, "it is open")
     backup = await archive.back_up()
     assert (backup.kind, backup.rows) == ("full", 1), "what was restored is in no backup"
 
@@ -430,7 +430,9 @@ async def the_disks_fill_under_a_detach(world: World) -> None:
     hub = (await create(node)).digest
     for vertex in archive.vertices[:4]:
         await execute(node, CreateEdge("TO", hub, vertex))
-    held = [HeldUp(one.cluster.node._resolver._deletion, "delete_edges") for one in world.nodes]
+    held = [
+        HeldUp(one.cluster.node.default._resolver._deletion, "delete_edges") for one in world.nodes
+    ]
     deleting = asyncio.ensure_future(execute(node, DeleteNode(hub, detach=True)))
     await asyncio.sleep(0.2)
     for one in world.nodes:

@@ -82,7 +82,7 @@ async def read_at_a_lagging_server(world: World) -> None:
     current, other, lagging = world.nodes
     await writer.increment(current, 0)
     await world.until(
-        lambda: current.cluster.node.follower_reads.newest(writer.bookmark) is not None,
+        lambda: current.cluster.node.default.follower_reads.newest(writer.bookmark) is not None,
         CLOSED_S,
         "the write is closed",
         every=0.000_1,

@@ -103,13 +103,13 @@ def _unresolved(world: World) -> Iterator[None]:
     held: list[tuple[Any, Any]] = []
     with pytest.MonkeyPatch.context() as patch:
         for node in world.nodes:
-            resolver = node.cluster.node._resolver
+            resolver = node.cluster.node.default._resolver
             patch.setattr(resolver, "finish_later", lambda it, at=node: held.append((at, it)))
         yield
     assert held, "no transaction had intents"
 
     async def finish(cluster: KotobaCluster, committed: Any) -> None:
-        cluster.node._resolver.finish_later(committed)
+        cluster.node.default._resolver.finish_later(committed)
 
     for node, committed in held:
         assert node._process is not None
@@ -200,7 +200,7 @@ async def read_without_a_snapshot(world: World) -> None:
     await update(node, vertices[0], n=1)
     await asyncio.sleep(CLOSED_S)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(node.cluster.node.queries, "_has_snapshot", lambda: False)
+        patch.setattr(node.cluster.node.default.queries, "_has_snapshot", lambda: False)
         await stored_or_cached(node, consistency="eventual")
     assert await cached(node) == [0, 0, 0, 1], "the watermark has passed an unread version"
 
@@ -426,7 +426,7 @@ async def look_up_a_former_owner(world: World) -> None:
 async def look_up_by_a_dropped_constraint(world: World) -> None:
     """A key has two owners, and the reader's catalog still has the constraint."""
     node = await _keyed(world)
-    catalog = node.cluster.node.indexes
+    catalog = node.cluster.node.default.indexes
     stale = catalog.ready_on(["User"])
     await _change(node, "DROP CONSTRAINT keyed")
     await asyncio.sleep(1)

@@ -46,7 +46,7 @@ def _with_budget(size_bytes: int) -> ClusterConfig:
 
 
 def _cache(node: SimNode) -> ColumnCache:
-    return node.cluster.node.statements.columns
+    return node.cluster.node.default.statements.columns
 
 
 def _metrics(node: SimNode) -> ColumnCacheMetrics:

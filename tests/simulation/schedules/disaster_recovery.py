@@ -317,7 +317,7 @@ def _is_whole(world: World) -> bool:
 
 def _is_mended(world: World) -> bool:
     return all(
-        node.cluster.node.edge_repair.is_done(replica)
+        node.cluster.node.default.edge_repair.is_done(replica)
         for node in world.nodes
         for group, replica in node.cluster.node.host.replicas.items()
         if group != META_GROUP

@@ -127,7 +127,7 @@ async def drop_a_name_that_is_gone(world: World) -> None:
     watch, (slow, quick, _) = Watch(world), world.nodes
     await settle(world)
     await cypher(quick, f"CREATE CONSTRAINT old {_UNIQUE}")
-    request = HeldUp(slow.cluster.node.indexes, "_change")
+    request = HeldUp(slow.cluster.node.default.indexes, "_change")
     dropping = asyncio.ensure_future(cypher(slow, "DROP CONSTRAINT old IF EXISTS"))
     await request.begun()
     await cypher(quick, "DROP CONSTRAINT old")
@@ -145,7 +145,10 @@ async def fail_a_creation_that_is_repaired(world: World) -> None:
     watch, (slow, quick, _) = Watch(world), world.nodes
     await settle(world)
     await cypher(quick, "CREATE (:Person)")
-    create, catalog = f"CREATE CONSTRAINT kept IF NOT EXISTS {_EXISTS}", slow.cluster.node.indexes
+    create, catalog = (
+        f"CREATE CONSTRAINT kept IF NOT EXISTS {_EXISTS}",
+        slow.cluster.node.default.indexes,
+    )
     creating = asyncio.ensure_future(cypher(slow, create))
     await world.until(lambda: bool(catalog.known()), READY_S, "it is declared", every=0.001)
     request = HeldUp(catalog, "_change")

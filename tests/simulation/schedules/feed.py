@@ -86,7 +86,7 @@ async def catch_up_piece_by_piece(world: World) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(feed, "TIMESTAMP_CHANGES", 16)
         for node in world.nodes:
-            patch.setattr(node.cluster.node.feed, "_limit", 16)
+            patch.setattr(node.cluster.node.default.feed, "_limit", 16)
         for node in world.nodes:
             seen = await follow(node, first.timestamp, count)
             times = [change.timestamp for change in seen]

@@ -110,7 +110,9 @@ async def claim_after_a_drop(world: World) -> None:
         for sender in senders[1:]:
             sender.set()
         await asyncio.sleep(1.0)
-    await world.until(lambda: not node.cluster.node.indexes.known(), READY_S, "the index is gone")
+    await world.until(
+        lambda: not node.cluster.node.default.indexes.known(), READY_S, "the index is gone"
+    )
     await at_rest(world, watch, History())
 
 
@@ -199,7 +201,7 @@ async def drop_many_through_crashes(world: World) -> None:
             await one.crash()
     await settle(world, 1.0)
     await world.until(watch.indexes_are_settled, READY_S, "the old constraints are gone")
-    assert [one.unique for one in node.cluster.node.indexes.known()] == [("email",)]
+    assert [one.unique for one in node.cluster.node.default.indexes.known()] == [("email",)]
     with pytest.raises(AlreadyExists):
         await execute(node, person("0"))
     await at_rest(world, watch, History())

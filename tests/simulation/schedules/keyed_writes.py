@@ -111,7 +111,7 @@ async def change_who_had_the_key(world: World) -> None:
     node = await indexed(world)
     ann, bob = (await merge(node, n=0)).digest, (await merge(node, BOB, n=0)).digest
     asked = world.nodes[1]
-    led = HeldUp(asked.cluster.node.writes.merges._delivery, "each")
+    led = HeldUp(asked.cluster.node.default.writes.merges._delivery, "each")
     updating = asyncio.ensure_future(_find(asked, _update_by_key(ANN)))
     await led.begun()
     await transact(node, UpdateNode(ann, {"email": BOB}), UpdateNode(bob, {"email": ANN}))
@@ -129,7 +129,7 @@ async def change_by_a_key_that_is_lifted(world: World) -> None:
     node = await indexed(world)
     ann = (await merge(node, n=0)).digest
     asked = world.nodes[1]
-    led = HeldUp(asked.cluster.node.writes.merges._delivery, "each")
+    led = HeldUp(asked.cluster.node.default.writes.merges._delivery, "each")
     updating = asyncio.ensure_future(_find(asked, _update_by_key(ANN)))
     await led.begun()
     with held(PartitionIndexes, "_clear"):
@@ -193,7 +193,7 @@ async def create_again_when_it_is_gone(world: World) -> None:
     creation = person()
     nonce = _nonce_away_from_its_key(world, creation)
     leader = _leader_of(world, creation, nonce)
-    preparing = HeldUp(leader.cluster.node.executor._transactions, "_prepare")
+    preparing = HeldUp(leader.cluster.node.default.executor._transactions, "_prepare")
     first = asyncio.ensure_future(execute(leader, creation, nonce=nonce))
     await preparing.begun()
     second = await execute(node, creation, nonce=nonce)
@@ -214,7 +214,7 @@ async def refuse_while_a_try_is_late(world: World) -> None:
     nonce = _nonce_away_from_its_key(world, creation)
     leader = _leader_of(world, creation, nonce)
     asked, other = (node for node in world.nodes if node is not leader)
-    arriving = HeldUp(leader.cluster.node.executor, "execute_one")
+    arriving = HeldUp(leader.cluster.node.default.executor, "execute_one")
     creating = asyncio.ensure_future(execute(asked, creation, nonce=nonce))
     await arriving.begun()
     world.network.give_up_on(asked.address)
@@ -242,7 +242,7 @@ async def merge_and_hear_nothing(world: World) -> None:
     leader, _ = leading(world, group_of(ann.partition))
     asked, other = (node for node in world.nodes if node is not leader)
     world.network.faults.watchdog = 0.1
-    arriving = HeldUp(leader.cluster.node.executor, "execute_one")
+    arriving = HeldUp(leader.cluster.node.default.executor, "execute_one")
     merging = asyncio.ensure_future(merge(asked, n=1))
     await arriving.begun()
     set_links(world, asked, leader, other, cut=True)
@@ -262,7 +262,7 @@ async def merge_anew_and_hear_nothing(world: World) -> None:
     watch, history = Watch(world), History()
     await indexed(world)
     asked = world.nodes[0]
-    writes = asked.cluster.node.writes
+    writes = asked.cluster.node.default.writes
     send = writes.merges._delivery._at
 
     async def lossy(node: str, positions: list[int], items: Any, outcomes: Any, *how: Any) -> None:
@@ -286,7 +286,7 @@ async def link_and_hear_nothing(world: World) -> None:
     asked, other = (node for node in world.nodes if node is not leader)
     linking = CreateEdge("KNOWS", source.digest, b"")
     world.network.faults.watchdog = 0.1
-    arriving = HeldUp(leader.cluster.node.executor, "execute_one")
+    arriving = HeldUp(leader.cluster.node.default.executor, "execute_one")
     creating = asyncio.ensure_future(
         _find(asked, FindingOperation(linking, {"target_cid": _key(ANN)}))
     )
@@ -362,7 +362,7 @@ async def _find(node: SimNode, finding: FindingOperation) -> OperationResult:
 def _nonce_away_from_its_key(world: World, creation: CreateNode) -> bytes:
     """Find a nonce that puts the vertex and its key in different partitions."""
     count = world.config.partition_count
-    (index,) = world.nodes[0].cluster.node.indexes.known()
+    (index,) = world.nodes[0].cluster.node.default.indexes.known()
     key = unique_key(index.id, [creation.properties["email"]])
     assert key is not None
     while True:

@@ -117,7 +117,7 @@ async def crash_at_each_step(world: World, stride: int = 8) -> None:
 async def lose_a_segment(world: World) -> None:
     """A participant's entry with a write set is lost, and the coordinator does not learn that."""
     watch = await _start(world)
-    segmented: Any = world.nodes[1].cluster.node.executor._transactions._segmented
+    segmented: Any = world.nodes[1].cluster.node.default.executor._transactions._segmented
     prepare = segmented._prepare_here
 
     async def lose_once(item: Any, deadline: float) -> None:
@@ -136,7 +136,7 @@ async def lose_a_segment(world: World) -> None:
 async def _renew_slowly(world: World, delay_s: float) -> asyncio.Future[Any]:
     """Start a renewal whose write sets are delayed, and return it once its read set is locked."""
     coordinator = world.nodes[0]
-    segmented = coordinator.cluster.node.executor._transactions._segmented
+    segmented = coordinator.cluster.node.default.executor._transactions._segmented
     send, writing = segmented._send, asyncio.Event()
 
     async def slow(attempt: Any, group: int, parts: Any, **how: bool) -> None:
@@ -171,7 +171,7 @@ async def retry_beyond_the_horizon(world: World) -> None:
     creating = asyncio.ensure_future(_cypher(other, "UNWIND range(1, 70) AS n CREATE (:Thing)"))
     await asyncio.sleep(3.5)
     assert not creating.done()
-    del world.nodes[0].cluster.node.executor._transactions._segmented._send
+    del world.nodes[0].cluster.node.default.executor._transactions._segmented._send
     await world.until(creating.done, 10, "the blocked transaction has committed")
     assert creating.result().effects.nodes_created == 70
     await renewing
@@ -200,7 +200,7 @@ async def commit_after_a_new_edge(world: World) -> None:
 async def finish_without_the_coordinator(world: World) -> None:
     """The participants recover their segments before the home finishes the committed record."""
     watch = await _start(world)
-    resolvers = [node.cluster.node._resolver for node in world.nodes]
+    resolvers = [node.cluster.node.default._resolver for node in world.nodes]
     for resolver in resolvers:
         resolver.finish_alone = lambda _: None  # type: ignore[method-assign, assignment, return-value]
     await _cypher(world.nodes[0], _RENEW)

@@ -154,7 +154,7 @@ async def skew_listed_reads(world: World) -> None:
 async def write_after_the_round(world: World) -> None:
     """The conflicting write meets no lock, and is acknowledged before the home commits."""
     async with searching(world) as search:
-        committing = HeldUp(search.node.cluster.node.executor._transactions, "_commit")
+        committing = HeldUp(search.node.cluster.node.default.executor._transactions, "_commit")
         committed = search.commit()
         await committing.begun()
         await update(search.node, search.other, n=1)
@@ -166,7 +166,7 @@ async def match_around_the_commit_timestamp(world: World) -> None:
     """A vertex matches at the commit timestamp, but no longer when the round arrives."""
     async with searching(world) as search:
         await update(search.node, search.other, n=1)
-        round_ = HeldUp(search.node.cluster.node.validation, "validate")
+        round_ = HeldUp(search.node.cluster.node.default.validation, "validate")
         committed = search.commit()
         await round_.begun()
         await update(search.node, search.other, n=2)
@@ -181,7 +181,7 @@ async def match_around_it_in_flight(world: World) -> None:
         silent.add(search.group)
         writes = [asyncio.ensure_future(update(search.node, search.other, n=1))]
         await asyncio.sleep(0.01)
-        round_ = HeldUp(search.node.cluster.node.validation, "validate")
+        round_ = HeldUp(search.node.cluster.node.default.validation, "validate")
         committed = search.commit()
         await round_.begun()
         writes.append(asyncio.ensure_future(update(search.node, search.other, n=2)))
@@ -211,7 +211,7 @@ async def validate_at_a_deposed_leader(world: World) -> None:
     async with searching(world) as search:
         old, group = search.node, search.group
         new = next(node for node in world.nodes if node is not old)
-        validating = HeldUp(old.cluster.node.executor._transactions, "_validate")
+        validating = HeldUp(old.cluster.node.default.executor._transactions, "_validate")
         committed = search.commit()
         await validating.begun()
         silent = silence(world, towards=old)
@@ -247,7 +247,7 @@ async def validate_above_a_ceiling(world: World) -> None:
         commit = cluster.node.clock.now()
         with suppress(NoLeader):
             read_sets = [(group, ReadSet(commit))]
-            await cluster.node.validation.validate(read_sets, within(0.1), commit=commit)
+            await cluster.node.default.validation.validate(read_sets, within(0.1), commit=commit)
             return commit
         return 0
 

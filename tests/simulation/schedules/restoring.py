@@ -215,7 +215,7 @@ async def crash_at_each_step(world: World) -> None:
         await require_graph(node, past.graph(as_of))
     await require_graph(world.nodes[0], past.graph(as_of), as_of=as_of)
     assert not clients.written or await are_there(world.nodes[0], *clients.written)
-    indexes = world.nodes[0].cluster.node.indexes
+    indexes = world.nodes[0].cluster.node.default.indexes
     assert len(indexes.scannable_on(one.label for one in indexes.known())) == 1
 
 
@@ -234,7 +234,7 @@ async def write_before_it_begins(world: World) -> None:
     watch = Watch(world)
     await backed_up(world)
     driver, _ = leading(world, META_GROUP)
-    entering = HeldUp(driver.cluster.node.restores.partitions, "enter")
+    entering = HeldUp(driver.cluster.node.default.restores.partitions, "enter")
     await begin(driver)
     await entering.begun()
     made = await create(driver, client=True)
@@ -259,14 +259,16 @@ async def bring_a_page_late(world: World) -> None:
     await driver.ask(KotobaCluster.give_up_restore)
     await come_to(world, "given_up")
     await require_graph(driver, {})
-    await world.until(lambda: not driver.cluster.node.indexes.known(), 10, "its indexes are gone")
+    await world.until(
+        lambda: not driver.cluster.node.default.indexes.known(), 10, "its indexes are gone"
+    )
     await driver.ask(lambda cluster: cluster.begin_load("next"))
     await come_to(world, "loading")
     (backup, *_) = (await BackupRepository(world.target).catalogue()).backups
     page = await BackupRepository(world.target).page(backup.span, backup.pages[0])
     with suppress(KotobaError):
         await slow.ask(
-            lambda cluster: cluster.node.restores.pages.load(
+            lambda cluster: cluster.node.default.restores.pages.load(
                 page, turn, past.times[-1], keeps_keys=True
             )
         )
@@ -320,7 +322,7 @@ async def _hand_over(world: World, to: SimNode) -> None:
 def _hold_gathered_keys(world: World) -> tuple[SimNode, HeldUp]:
     """Block a leader's first entry between buffering its keys and proposing them."""
     node, _ = leading(world, group_of(0))
-    return node, HeldUp(node.cluster.node.restores.partitions._gathering, "_load")
+    return node, HeldUp(node.cluster.node.default.restores.partitions._gathering, "_load")
 
 
 async def crash_with_gathered_keys(world: World) -> None:
@@ -422,7 +424,7 @@ async def move_under_a_parcel(world: World) -> None:
     rows = await _begin_load(world, "first")
     leader, _ = leading(world, group_of(0))
     sender = next(node for node in world.nodes if node is not leader)
-    held = HeldUp(sender.cluster.node.restores.partitions, "_deliver_to")
+    held = HeldUp(sender.cluster.node.default.restores.partitions, "_deliver_to")
     page = encode_page(Segment(rows))[1]
     sending = asyncio.ensure_future(sender.ask(lambda cluster: cluster.load_page("first", page)))
     await held.begun()
@@ -441,7 +443,7 @@ async def lead_again_with_a_table(world: World) -> None:
     rows = await _begin_load(world, "first")
     turn, group = (await come_to(world, "loading")).turn, group_of(0)
     leader, replica = leading(world, group)
-    writer = leader.cluster.node.restores.driver._checking._tables
+    writer = leader.cluster.node.default.restores.driver._checking._tables
     held = HeldUp(writer, "_next_table")
     writing = asyncio.ensure_future(leader.ask(lambda _: writer.write(group, turn, STRETCHES[0])))
     await held.begun()

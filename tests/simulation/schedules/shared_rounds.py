@@ -50,14 +50,14 @@ _STALE: Final = "a snapshot lacks a write that a client knew of before it"
 
 def delegate(node: SimNode, runner: SimNode) -> None:
     """Make ``node`` ask ``runner`` for all its snapshots."""
-    node.cluster.node.reads.rounds._delegator.choose = lambda: runner.name
+    node.cluster.node.default.reads.rounds._delegator.choose = lambda: runner.name
 
 
 async def snapshot(node: SimNode) -> ReadPoint:
     """Take a verified snapshot."""
 
     async def take(cluster: KotobaCluster) -> ReadPoint:
-        reads, deadline = cluster.node.reads, within(10)
+        reads, deadline = cluster.node.default.reads, within(10)
         while True:
             taken = await reads.snapshot(deadline)
             if await reads.stands(taken, deadline):
@@ -181,7 +181,7 @@ async def delay_a_grant(world: World, *, restart: bool = False) -> None:
     """A grant arrives after a write, and after another reader. Its server may have restarted."""
     first, second = (await at_home(world)).values()
     runner, reader = world.nodes[:2]
-    remote, grants = runner.cluster.node.reads.rounds._remote, []
+    remote, grants = runner.cluster.node.default.reads.rounds._remote, []
     send = remote._grant
     remote._grant = lambda *grant: grants.append(partial(send, *grant))
     delegate(reader, runner)

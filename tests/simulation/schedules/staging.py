@@ -27,7 +27,7 @@ def stage_once(node: SimNode, *, loses_a_prepare: bool = False) -> None:
 
     The client is told of the commit, or of an unknown outcome if a prepare is lost.
     """
-    coordinator: Any = node.cluster.node.executor._transactions
+    coordinator: Any = node.cluster.node.default.executor._transactions
 
     def stage(one: Transaction, replica: Replica, evaluation: Evaluation, draft: Draft) -> None:
         now = one.commit = node.cluster.node.clock.now()

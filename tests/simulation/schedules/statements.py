@@ -257,11 +257,11 @@ async def commit_after_an_unresolved_write(world: World) -> None:
     async for stage, (reading, writing) in _stages(world, _ALL):
         commit = await stage.begin(reading)
         for node in world.nodes:
-            resolver = node.cluster.node._resolver
+            resolver = node.cluster.node.default._resolver
             resolver.finish_later = lambda _: None  # type: ignore[method-assign, assignment]
         written = await stage.from_afar(writing(stage))
         for node in world.nodes:
-            del node.cluster.node._resolver.finish_later
+            del node.cluster.node.default._resolver.finish_later
         _require_before(await commit(), written, reading)
 
 
@@ -282,7 +282,7 @@ async def _write_while_held(
 ) -> None:
     """Run ``write`` while the transaction is paused after its participants have prepared."""
     commit = await stage.begin(reading)
-    transactions = stage.node.cluster.node.executor._transactions
+    transactions = stage.node.cluster.node.default.executor._transactions
     prepare, prepared, go_on = transactions._prepare, asyncio.Event(), asyncio.Event()
 
     async def slow(*arguments: Any) -> None:
@@ -355,7 +355,7 @@ async def repeat_what_finds_nothing_to_do(world: World) -> None:
     await at_home(world)
     slow, quick, _ = world.nodes
     statement = "MERGE (t:Tag) ON CREATE SET t.n = 1 RETURN t.n"
-    held = HeldUp(slow.cluster.node.writes._delivery, "transaction")
+    held = HeldUp(slow.cluster.node.default.writes._delivery, "transaction")
     first = asyncio.ensure_future(_cypher(slow, statement, "once"))
     await held.begun()
     await _cypher(quick, "CREATE (:Tag {n: 2})")

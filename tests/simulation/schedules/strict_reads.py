@@ -185,8 +185,9 @@ async def change_leaders_under_a_snapshot(
     assert late not in (old, reader, new)
     late.clock.offset_ms = min(node.clock.offset_ms for node in world.nodes) - 200
     await asyncio.sleep(1)  # from now on it follows the others' clocks
-    reader.cluster.node.reads.rounds.runner.too_slow()  # lengthens the holds enough for these steps
-    reader.cluster.node.reads.rounds.runner.too_slow()
+    # This lengthens the holds enough for these steps.
+    reader.cluster.node.default.reads.rounds.runner.too_slow()
+    reader.cluster.node.default.reads.rounds.runner.too_slow()
     deaf = [(node.address, late.address) for node in world.nodes if node is not late]
     for way in ((reader.address, new.address), *deaf):
         world.network.cut(*way, hold=True)
@@ -231,7 +232,7 @@ async def _read_streamed(node: SimNode, one: Digest, other: Digest) -> list[Any]
 
 async def until_quiet(node: SimNode, *vertices: Digest) -> None:
     """Read until the next round of ``node`` takes no holds."""
-    runner = node.cluster.node.reads.rounds.runner
+    runner = node.cluster.node.default.reads.rounds.runner
     for _ in range(10 * QUIET_ROUNDS):
         if runner._quiet < QUIET_ROUNDS:
             assert await read(node, *vertices) == [0] * len(vertices)
@@ -240,7 +241,7 @@ async def until_quiet(node: SimNode, *vertices: Digest) -> None:
 
 def prolong_next_round(node: SimNode) -> None:
     """Put the next round of ``node`` ahead of all clocks, and let it last a second."""
-    runner = node.cluster.node.reads.rounds.runner
+    runner = node.cluster.node.default.reads.rounds.runner
     runner._lead, runner._hold_s = 20 * AHEAD, 1.0
 
 
@@ -283,7 +284,7 @@ def stands(
     """
 
     async def read(cluster: KotobaCluster) -> bool:
-        runner = cluster.node.reads.rounds.runner
+        runner = cluster.node.default.reads.rounds.runner
         round_, _ = await runner._ask(cluster.node.clock.beyond(AHEAD, AHEAD), 1.0)
         await meanwhile()
         return await runner._release(round_)

@@ -119,7 +119,7 @@ async def lose_commits_of_batches(world: World) -> None:
     """The response to one commit is lost. Another commit arrives only after the statement."""
     await at_home(world)
     node, sent = world.nodes[0], []
-    writes = node.cluster.node.writes
+    writes = node.cluster.node.default.writes
     deliver = writes.statement
 
     async def lossy(item: Any, deadline: float) -> Any:

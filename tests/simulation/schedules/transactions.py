@@ -100,7 +100,7 @@ async def _abort_and_go_on(world: World, *, until_forgotten: bool) -> None:
     participant, records = replica_of(quick, early), replica_of(home, group)
     await world.until(lambda: len(participant.intents) == 1, 1, "prepared", every=0.001)
     (intent,) = participant.intents.all()
-    recovery = quick.cluster.node._sweep._recovery
+    recovery = quick.cluster.node.default.recovery
     asking = asyncio.ensure_future(recovery._recover_intent(participant, intent))
     await world.until(lambda: not participant.intents, 1, "aborted", every=0.001)
     await asking
@@ -182,7 +182,7 @@ async def die_before_detaching(world: World) -> None:
     count = world.config.limits.detach_step_edges_max + 1
     edges = [CreateEdge("T", hub, others[number % len(others)][1]) for number in range(count)]
     made = await transact(home, *edges)
-    committing = HeldUp(home.cluster.node.executor._transactions, "_commit")
+    committing = HeldUp(home.cluster.node.default.executor._transactions, "_commit")
     deleting = asyncio.ensure_future(execute(home, DeleteNode(hub, detach=True)))
     await committing.begun()
     await asyncio.sleep(0.2)

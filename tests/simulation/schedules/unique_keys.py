@@ -103,7 +103,7 @@ async def delete_while_an_index_is_built(world: World) -> None:
     node = world.nodes[0]
     emails = [f"{number}@example.org" for number in range(8)] * 2
     made = [(await execute(node, person(email))).digest for email in emails]
-    entering = HeldUp(node.cluster.node._index_builder._unique._owners, "find")
+    entering = HeldUp(node.cluster.node.default._index_builder._unique._owners, "find")
     await declare(node)
     await entering.begun()
     await asyncio.gather(*(execute(node, DeleteNode(digest)) for digest in made))
@@ -117,7 +117,7 @@ async def hear_late_of_an_index(world: World) -> None:
     watch, history = Watch(world), History()
     vertices = await at_home(world)
     (home, slow), (_, quick), _ = at_three_leaders(world, vertices).items()
-    building = HeldUp(slow.cluster.node._index_builder, "_begin_all")
+    building = HeldUp(slow.cluster.node.default._index_builder, "_begin_all")
     await declare(quick)
     await building.begun()
     led = [replica_of(quick, group) for group in led_by(quick) if group]
@@ -142,7 +142,7 @@ async def ask_by_a_dropped_index(world: World) -> None:
     node = await indexed(world)
     meta, _ = leading(world, META_GROUP)
     deaf = next(one for one in world.nodes if not led_by(one))
-    (index,) = node.cluster.node.indexes.known()
+    (index,) = node.cluster.node.default.indexes.known()
     email = next(one for one in map(str, range(99)) if key_leader(world, index, one) is not meta)
     quick = next(one for one in world.nodes if one not in (meta, deaf) and led_by(one))
     await execute(quick, person(email))
@@ -151,7 +151,7 @@ async def ask_by_a_dropped_index(world: World) -> None:
     await quick.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
     await declare(quick)
     await until_index_is(quick, "ready")
-    assert deaf.cluster.node.indexes.known() == (index,)
+    assert deaf.cluster.node.default.indexes.known() == (index,)
     named = NodeKey("Person", {"email": email})
     update = FindingOperation(UpdateNode(b"", {"n": 1}), {"cid": named})
     query = KeyedQuery(Get(cids=(bytes(32),)), {bytes(32): named})
@@ -187,7 +187,9 @@ async def drop_what_some_have_collected(world: World) -> None:
 
     await world.until(lambda: (versions(leader), versions(slow)) == (1, 2), READY_S, "collected")
     await node.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
-    await world.until(lambda: not node.cluster.node.indexes.known(), READY_S, "the index gone")
+    await world.until(
+        lambda: not node.cluster.node.default.indexes.known(), READY_S, "the index gone"
+    )
     replica_of(slow, group).comparing = False
     await at_rest(world, watch, history)
 

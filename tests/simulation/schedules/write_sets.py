@@ -40,7 +40,7 @@ async def _run(node: SimNode, statement: str) -> Any:
 async def _overtake(world: World, batch: str, *others: str, moved: tuple[int, ...] = ()) -> None:
     """Build the write sets of ``batch``, run ``others``, move leaders, and only then commit."""
     slow, quick, _ = world.nodes
-    held = HeldUp(slow.cluster.node.writes._delivery, "transaction")
+    held = HeldUp(slow.cluster.node.default.writes._delivery, "transaction")
     committed = asyncio.ensure_future(_run(slow, batch))
     await held.begun()
     for other in others:

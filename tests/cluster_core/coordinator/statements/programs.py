@@ -52,7 +52,7 @@ async def perform(
     statement = Statement(
         work.__name__, _Function(work, access, in_transactions), {}, 0, integer_ids=False
     )
-    return await cluster.node.statements.run(
+    return await cluster.node.default.statements.run(
         statement, Freshness(), None, key, "", in_ms(timeout_ms)
     )
 

@@ -108,7 +108,7 @@ async def test_later_clauses_see_all_batches(cluster, rest, expected):
 
 
 async def test_an_overload_is_waited_out_but_a_lost_commit_is_never_skipped(cluster, monkeypatch):
-    commit = cluster.node.writes.statement
+    commit = cluster.node.default.writes.statement
     errors = iter([Overloaded("busy"), None, OutcomeUnknown("lost"), OutcomeUnknown("lost again")])
 
     async def unreliable(*arguments):
@@ -116,7 +116,7 @@ async def test_an_overload_is_waited_out_but_a_lost_commit_is_never_skipped(clus
             raise error
         return await commit(*arguments)
 
-    monkeypatch.setattr(cluster.node.writes, "statement", unreliable)
+    monkeypatch.setattr(cluster.node.default.writes, "statement", unreliable)
     with pytest.raises(OutcomeUnknown) as raised:
         await rows(cluster, f"{DIVIDE} TRANSACTIONS OF 1 ROW ON ERROR CONTINUE RETURN i")
     assert raised.value.extra == {"committed": 1, "in_doubt": 1}
@@ -140,7 +140,7 @@ async def test_a_timeout_during_a_commit_counts_the_committed_batches(
     cluster, monkeypatch, caplog, pass_a_minute, concurrency, commit_is, committed
 ):
     """The time runs out while the second batch commits, and again in the endless third one."""
-    commit, calls = cluster.node.writes.statement, []
+    commit, calls = cluster.node.default.writes.statement, []
     first_has_committed = asyncio.Event()
 
     async def delayed(item, deadline):
@@ -155,7 +155,7 @@ async def test_a_timeout_during_a_commit_counts_the_committed_batches(
             return result
         raise OutcomeUnknown("no response in time")
 
-    monkeypatch.setattr(cluster.node.writes, "statement", delayed)
+    monkeypatch.setattr(cluster.node.default.writes, "statement", delayed)
     running = asyncio.create_task(
         rows(
             cluster,

@@ -28,7 +28,7 @@ async def node(monkeypatch):
 
 
 def cache_of(node) -> ColumnCache:
-    return node.node.statements._context.columns
+    return node.node.default.statements._context.columns
 
 
 @pytest.mark.parametrize("slot_bits", [1, builder._SLOT_BITS])

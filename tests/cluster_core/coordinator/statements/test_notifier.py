@@ -144,7 +144,7 @@ async def test_known_names_are_searched_for_once_and_only_on_request(cluster, se
 @pytest.mark.parametrize("limit", ["ELEMENTS_MAX", "SCANNED_MAX"])
 async def test_keys_are_not_reported_in_a_large_graph(cluster, monkeypatch, searches, limit):
     monkeypatch.setattr(notifier, limit, 2)
-    statements = cluster.node.statements
+    statements = cluster.node.default.statements
     statements._notifier = Notifier(statements._context)
     for _ in range(2):
         assert await told(cluster, "MATCH (s) RETURN s.flag") == []

@@ -52,7 +52,7 @@ async def rows_of(first):
 
 async def require_all_released(cluster):
     await asyncio.sleep(0.01)
-    statements = cluster.node.statements
+    statements = cluster.node.default.statements
     assert (statements._admission._running, statements._admission._open) == (0, 0)
     assert statements._context.governor.memory.used_bytes["statements"] == 0
 
@@ -124,7 +124,7 @@ async def test_an_open_result_holds_its_slot_and_memory_until_it_is_closed(clust
     results = [
         await cluster.execute_cypher(ordered, {"pad": "x" * 500}, stream=True) for _ in range(3)
     ]
-    assert cluster.node.statements._context.governor.memory.used_bytes["statements"] > 0
+    assert cluster.node.default.statements._context.governor.memory.used_bytes["statements"] > 0
     with pytest.raises(Overloaded):
         await cluster.execute_cypher("RETURN 1")
     for result in results * 2:

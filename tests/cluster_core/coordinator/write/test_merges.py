@@ -475,7 +475,7 @@ async def test_a_merged_edge_has_its_key(cluster: KotobaCluster) -> None:
 async def test_a_locked_key_does_not_block_other_merges_of_the_batch(
     cluster: KotobaCluster,
 ) -> None:
-    (index,) = cluster.node.indexes.known()
+    (index,) = cluster.node.default.indexes.known()
     held, transaction = unique_key(index.id, ["ann"]), (1, b"undecided")
     assert held is not None
     group = group_of(partition_of_key(held, cluster.node.initial_cluster.partition_count))

@@ -77,7 +77,7 @@ async def recovered_items(folder, file):
     await asyncio.to_thread(recover, folder, yes=True, as_json=False)
     assert declared_format(folder) == FORMAT_VERSION, "an older release could open the folder"
     async with running(folder) as server:
-        edge_repair, replicas = server.node.edge_repair, server.node.host.replicas
+        edge_repair, replicas = server.node.default.edge_repair, server.node.host.replicas
         async with asyncio.timeout(60):
             while not all(edge_repair.is_done(replicas[group]) for group in (1, 2)):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)

@@ -76,9 +76,9 @@ class ColumnCoherence:
     def _new_samples(self, until: float) -> Iterator[_Sample]:
         for node in self._world.nodes:
             server = node.founded
-            if server is None or "statements" not in vars(server):
+            if server is None or "statements" not in vars(server.default):
                 continue
-            if (current := server.statements.columns._current) is None:
+            if (current := server.default.statements.columns._current) is None:
                 continue
             generation = current.generation
             seen = self._seen.get(node.name, (None, 0))

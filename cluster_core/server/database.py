@@ -1,0 +1,415 @@
+"""Database composition root: wires the subsystems that serve one database on one server."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING, Protocol
+
+from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.divergences import Divergences
+from cluster_core.catalog.index_backfill import IndexBackfill
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.key_claims import KeyClaims
+from cluster_core.catalog.member_directory import MemberDirectory
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.unique_backfill import UniqueBackfill
+from cluster_core.columns.folder import Folder
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.deployment import Deployment, Setting
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
+from cluster_core.common.ports import (
+    Engine,
+    HttpGet,
+    Random,
+)
+from cluster_core.common.supervision import Work
+from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.coordinator.changefeed.bus import EventBus
+from cluster_core.coordinator.changefeed.feed import Feed
+from cluster_core.coordinator.read.follower_reads import FollowerReads
+from cluster_core.coordinator.read.queries import Queries
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.staleness import StalenessBound
+from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
+from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
+from cluster_core.coordinator.write.delivery import Delivery
+from cluster_core.coordinator.write.format1_requests import Format1Requests
+from cluster_core.coordinator.write.merges import Merges
+from cluster_core.coordinator.write.writes import Writes
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.ingest.restores import Restores
+from cluster_core.replication.clock_skew import VerifiedWallClock
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.consistency_check import ConsistencyChecker
+from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.router import Router
+from cluster_core.scan.host import QueryHost, ReadPoint
+from cluster_core.scan.scatter_gather import ScatterGather
+from cluster_core.search.workers import SearchRuntime, Workers
+from cluster_core.server.events import EventReporter
+from cluster_core.topology.membership.bootstrap import InitialCluster
+from cluster_core.txn.advisory_locks import AdvisoryLocks
+from cluster_core.txn.atomic import AtomicExecutor
+from cluster_core.txn.detach import EdgeDeletion
+from cluster_core.txn.edge_batches import Bundles
+from cluster_core.txn.edge_repair import EdgeRepair
+from cluster_core.txn.executor import Executor
+from cluster_core.txn.key_owners import KeyOwners
+from cluster_core.txn.participant import Participant
+from cluster_core.txn.recovery import Recovery
+from cluster_core.txn.resolution import IntentResolver
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
+from cluster_core.txn.validation_round import ValidationRounds
+
+if TYPE_CHECKING:
+    from cluster_core.coordinator.search.indexes import SearchIndexes
+    from cluster_core.coordinator.statements.execution.statements import Statements
+
+__all__ = ["Database", "Shared"]
+
+
+class Shared(Protocol):
+    """The parts of a server that its databases share."""
+
+    node_id: NodeId
+    store_id: str
+    initial_cluster: InitialCluster
+    engine: Engine
+    clock: HybridClock
+    wall: VerifiedWallClock
+    random: Random
+    config: ClusterConfig
+    memory: MemoryBudget
+    targets: Targets
+    bus: EventBus
+    events: EventReporter
+    http_get: HttpGet | None
+    settings: Callable[[], Sequence[Setting]]
+    search_runtime: SearchRuntime
+    column_folder: Folder
+    host: ReplicationHost
+    member_directory: MemberDirectory
+    closed: ClosedTimestamps
+    staleness_bound: StalenessBound
+    leaders: ConfirmedLeaders
+    divergences: Divergences
+    api_keys: ApiKeys
+    comparison: ConsistencyChecker
+    activity: ClusterActivity
+    column_metrics: ColumnCacheMetrics
+    search_metrics: SearchMetrics
+
+
+class Database:
+    """The transactions, indexes, reads, writes, caches, feed and restores of one database."""
+
+    def __init__(self, server: Shared, router: Router, meta: MetaGroup) -> None:
+        self._server = server
+        self.engine, self.clock, self.config = server.engine, server.clock, server.config
+        self.router = router
+        self.partitions = router.partitions
+        self.meta = meta
+        self.mode = meta.mode
+
+        transactions, delivery = self._wire_transactions()
+        owners = self._wire_indexes(transactions)
+        self._wire_reads()
+        self._wire_writes(delivery, owners)
+        self._wire_change_feed()
+        self._wire_restores()
+
+    def _wire_transactions(self) -> tuple[TwoPhaseCommit, Delivery]:
+        """Create two-phase commit, intent resolution and the executors of writes."""
+        clock, config = self.clock, self.config
+        count = self.partitions.count
+        self.participant = Participant(self.router, clock, config)
+        self.validation = ValidationRounds(self.router, self._server.leaders, clock, config.limits)
+        self.advisory_locks = AdvisoryLocks(self.router)
+        deletion = EdgeDeletion(self.router, self.engine, clock, config, count)
+        self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
+        self.recovery = Recovery(self.router, self.participant, self._resolver, clock, config)
+        transactions = TwoPhaseCommit(
+            self.router,
+            self.participant,
+            self.validation,
+            self._resolver,
+            self.recovery,
+            deletion,
+            clock,
+            config,
+            self._server.random,
+        )
+        owners = self._key_owners = KeyOwners(self.router, count)
+        self.executor = Executor(
+            self.router, clock, config, count, transactions, self._server.random, owners
+        )
+        delivery = Delivery(
+            self.router,
+            self.executor,
+            AtomicExecutor(
+                self.router,
+                clock,
+                config,
+                count,
+                self.participant,
+                transactions,
+                self._server.random,
+                owners,
+            ),
+            Bundles(self.router, transactions, clock, config.limits, count),
+            count,
+        )
+        self.edge_repair = EdgeRepair(
+            self.router, self.engine, clock, config, count, self._server.initial_cluster.cluster_id
+        )
+        return transactions, delivery
+
+    def _wire_indexes(self, transactions: TwoPhaseCommit) -> KeyOwners:
+        """Create the index catalog and index backfill."""
+        clock, config = self.clock, self.config
+        count = self.partitions.count
+        self.indexes = IndexTable(self.meta, self.router, self.engine, config, count)
+        owners, timeout_s = self._key_owners, config.limits.timeout_ms / 1000
+        self._index_builder = IndexBackfill(
+            self.indexes,
+            self.router,
+            self.engine,
+            clock,
+            config,
+            UniqueBackfill(
+                KeyClaims(self.router, clock, timeout_s),
+                owners,
+                transactions,
+                engine=self.engine,
+                clock=clock,
+                partition_count=count,
+                timeout_s=timeout_s,
+            ),
+        )
+        return owners
+
+    def _wire_reads(self) -> None:
+        """Create the read path."""
+        clock, config = self.clock, self.config
+        count = self.partitions.count
+        self.follower_reads = FollowerReads(self._server.host, self._server.closed, count)
+        self.reads = Reads(
+            self.router,
+            self._server.leaders,
+            self.engine,
+            clock,
+            config,
+            count,
+            self.indexes.scannable_on,
+            self._server.wall.steady_s,
+            self._server.closed,
+        )
+        self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
+        self.queries = Queries(
+            self.reads,
+            self.follower_reads,
+            self._server.staleness_bound,
+            self.router,
+            clock,
+            config.limits,
+            self.indexes,
+            has_peers=lambda: len(self._server.member_directory.members.present) > 1,
+            require_kept=self._require_kept,
+            mode=self.mode,
+            gather_of=self._query_gather,
+        )
+
+    def _query_gather(
+        self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
+    ) -> ScatterGather:
+        has_cache = self.config.storage.column_cache_bytes_max > 0
+        gather_of = self.statements.columns.gather if has_cache else ScatterGather
+        gather = gather_of(host, point, limits, deadline)
+        gather.memory = self._server.memory
+        return gather
+
+    def _wire_writes(self, delivery: Delivery, owners: KeyOwners) -> None:
+        """Create the write path and bulk deletion."""
+        config = self.config
+        count = self.partitions.count
+        self.writes = Writes(
+            self.router,
+            delivery,
+            config,
+            count,
+            self._server.random,
+            self.queries.locate_edges,
+            self._server.member_directory.address_of,
+            Merges(self.indexes, owners, delivery, config.limits, count, self._server.random),
+            Format1Requests(
+                self.engine, self.clock, config, count, delivery, self.queries.locate_edges
+            ),
+        )
+        self.clearing = BulkDelete(self.queries, self.writes)
+
+    def _wire_change_feed(self) -> None:
+        self.feed = Feed(
+            self.router,
+            self._server.closed,
+            self.engine,
+            self.clock,
+            self.config,
+            self._server.bus,
+            self._require_kept,
+        )
+
+    def _wire_restores(self) -> None:
+        count = self.partitions.count
+        self.restores = Restores(
+            self.meta,
+            self.router,
+            self.engine,
+            self.clock,
+            self.config,
+            count,
+            targets=self._server.targets,
+            api_keys=self._server.api_keys,
+            on_change=self._server.events.restore_changed,
+        )
+
+    @cached_property
+    def statements(self) -> Statements:
+        """The Cypher coordinator. It is imported on first use to keep startup fast."""
+        from cluster_core.columns.saved import SavedGenerations
+        from cluster_core.coordinator.column_cache import ColumnCache, History
+        from cluster_core.coordinator.statements.execution.context import StatementContext
+        from cluster_core.coordinator.statements.execution.statements import Statements
+        from cluster_core.coordinator.statements.reads.statistics import Sampler
+        from cluster_core.csv_input.files import CsvFiles
+        from cluster_core.cypher.governor import ResourceGovernor
+
+        sampler = Sampler(self._server.host, self.engine, self.partitions.count)
+        context = StatementContext(
+            self.reads,
+            self.queries,
+            self.writes,
+            self.indexes,
+            self.router,
+            sampler,
+            self.clock,
+            self._server.random,
+            self.config.limits,
+            ColumnCache(
+                self._versions,
+                self.queries,
+                self._server.host,
+                History(self._history_epoch, lambda: self._server.comparison.quarantine_changes),
+                SavedGenerations(
+                    self._server.column_folder, self._history_owner, self.clock.first_ceiling
+                ),
+                self._server.column_metrics,
+                self.config.storage.column_cache_bytes_max,
+                self._server.memory,
+                self.engine.reserve_bytes,
+            ),
+            self._server.activity,
+            CsvFiles(self.config.imports, self._server.http_get),
+            Deployment(
+                self._server.initial_cluster.cluster_id,
+                self._server.settings,
+                self._server.api_keys.list,
+                lambda: self._server.member_directory.place_of(self._server.node_id).bolt_address,
+                lambda: self.mode().name == "open",
+            ),
+            self.searches,
+            ResourceGovernor(self._server.memory),
+            self.validation,
+            self.advisory_locks,
+        )
+        return Statements(context)
+
+    @cached_property
+    def searches(self) -> SearchIndexes:
+        """The vector and full-text indexes, which are imported on first use too."""
+        from cluster_core.coordinator.search.feed import VersionFeed
+        from cluster_core.coordinator.search.indexes import SearchIndexes
+        from cluster_core.search.saved import SavedCopies
+
+        folder, cluster = self._server.search_runtime.folder, self._server.initial_cluster
+        return SearchIndexes(
+            self.indexes,
+            VersionFeed(
+                self._versions,
+                self.queries,
+                self._server.host,
+                self._history_epoch,
+                lambda: self._server.comparison.quarantine_changes,
+                self._server.divergences.count,
+            ),
+            Workers(has_threads=self._server.search_runtime.has_threads),
+            None if folder is None else SavedCopies(folder, (cluster.cluster_id, cluster.lost)),
+            self._server.search_metrics,
+            self.config.storage.search_index_bytes_max,
+            self._server.memory,
+        )
+
+    def _history_epoch(self) -> int:
+        return (
+            self.mode().turn
+            + self._server.comparison.quarantine_changes
+            + self._server.divergences.count()
+        )
+
+    def _history_owner(self) -> object:
+        """Return what changes when files derived from the store stop continuing its history."""
+        cluster, divergences = self._server.initial_cluster, self._server.divergences.count()
+        return (
+            self._server.store_id,
+            cluster.cluster_id,
+            cluster.lost,
+            self.mode().turn,
+            divergences,
+        )
+
+    async def _run_searches(self) -> None:
+        """Maintain the search indexes, once there are any or their saved copies are left over."""
+        if (
+            self._server.search_runtime.folder is None
+            or not self._server.search_runtime.folder.exists()
+        ):
+            await self.indexes.has_searches.wait()
+        await self.searches.run()
+
+    def _require_kept(self, seen: Timestamp, who: str) -> None:
+        """Raise HistoryLost for a timestamp that a recovery or a restore has rolled back."""
+        self._server.initial_cluster.require_kept(seen, who)
+        self.mode().kept(seen, who)
+
+    def background_work(self) -> dict[str, Work]:
+        """Return the long-lived tasks by name."""
+        work: dict[str, Work] = {
+            "change feed": self.feed.run,
+            "index table": self.indexes.run,
+            "index starter": self._index_builder.run_starts,
+            "index builder": self._index_builder.run,
+            "search indexes": self._run_searches,
+            "restore": self.restores.driver.run,
+        }
+        if self.config.storage.column_cache_bytes_max:
+            work["column cache"] = self.statements.columns.run
+        if self._server.initial_cluster.lost:
+            work["edge repair"] = self.edge_repair.run
+        return work
+
+    def on_peer_down(self, peer: NodeId) -> None:
+        self.reads.on_peer_down(peer)
+
+    async def close(self) -> None:
+        await self.feed.close()
+        if "statements" in vars(self):
+            await self.statements.columns.close()
+        if "searches" in vars(self):
+            await self.searches.close()
+        await self.reads.close()
+        self.validation.close()
+        await self._resolver.close()

@@ -1,0 +1,472 @@
+"""Server composition root: wires the subsystems that all databases of a server share."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.catalog.divergences import Divergences
+from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.catalog.member_directory import Endpoints, MemberDirectory
+from cluster_core.catalog.members import Members
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.placements import Placements
+from cluster_core.columns.folder import Folder
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deployment import Setting
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.ports import (
+    Engine,
+    HttpGet,
+    OtherCluster,
+    Protocols,
+    Random,
+    Transport,
+)
+from cluster_core.common.supervision import Supervisor
+from cluster_core.common.types import META_GROUP, GroupId, NodeId
+from cluster_core.coordinator.changefeed.bus import EventBus
+from cluster_core.coordinator.read.staleness import StalenessBound
+from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
+from cluster_core.coordinator.statements.activity.registry import ActivityRegistry
+from cluster_core.errors import (
+    KotobaError,
+)
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.backup.backups import Backups
+from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
+from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
+from cluster_core.jobs.rebalance.progress import Progress
+from cluster_core.jobs.rebalance.rebalancer import Rebalancer
+from cluster_core.jobs.rebalance.replica_mover import ReplicaMover
+from cluster_core.jobs.standby.standby import Standby
+from cluster_core.raft.messages import Message
+from cluster_core.replication.clock_skew import ClockSkewMonitor, VerifiedWallClock
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.consistency_check import ConsistencyChecker
+from cluster_core.replication.heartbeats import CoalescedHeartbeats
+from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.mvcc_gc import MvccGarbageCollector
+from cluster_core.replication.relay import Relay
+from cluster_core.replication.router import Router
+from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.snapshots import Receiver, Sender
+from cluster_core.replication.snapshots.channels import Channels
+from cluster_core.search.workers import SearchRuntime
+from cluster_core.server.database import Database
+from cluster_core.server.disk_monitor import DiskMonitor
+from cluster_core.server.events import EventReporter
+from cluster_core.server.housekeeping import Housekeeping
+from cluster_core.server.join import JoinProgress
+from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
+from cluster_core.server.ready_servers import ReadyServers
+from cluster_core.server.repair import Replacements
+from cluster_core.topology.membership.bootstrap import InitialCluster
+from cluster_core.topology.placement.table import GroupTable, smallest_quorum
+from cluster_core.txn.sweep import Sweep
+
+__all__ = ["Subsystems"]
+
+
+class Subsystems(ABC):
+    """The subsystems of one cluster member, over one open store. ``Server`` runs them.
+
+    Subsystems are constructed bottom-up. Each receives earlier ones as arguments, and reaches a
+    later one only through a callback that is not called during construction.
+    """
+
+    def __init__(
+        self,
+        *,
+        identity: Identity,
+        initial_cluster: InitialCluster,
+        place: Endpoints,
+        dial: Sequence[str],
+        protocols: Protocols,
+        raise_format: Callable[[int], None],
+        engine: Engine,
+        clock: HybridClock,
+        wall: VerifiedWallClock,
+        transport: Transport,
+        config: ClusterConfig,
+        memory: MemoryBudget,
+        random: Random,
+        targets: Targets,
+        other_cluster: OtherCluster,
+        bus: EventBus,
+        supervisor: Supervisor,
+        on_storage_error: Callable[[KotobaError], None],
+        on_removed: Callable[[], None],
+        is_ready: Callable[[], bool],
+        storage_was_full: bool = False,
+        first_number: int = 0,
+        http_get: HttpGet | None = None,
+        settings: Callable[[], Sequence[Setting]] = tuple,
+        search_runtime: SearchRuntime = SearchRuntime(),  # noqa: B008 (it is immutable)
+        column_folder: Folder,
+    ) -> None:
+        known = identity.known
+        assert known is not None
+        own = known.members.of_store(identity.store_id)
+        assert own is not None
+        self.node_id = own.node_id
+        self.initial_cluster = initial_cluster
+        self.engine = engine
+        self.clock = clock
+        self.config = config
+        self.memory = memory
+        self.targets = targets
+        self.bus = bus
+        self.supervisor = supervisor
+        self.tables = dict(founded := partition_table(initial_cluster))
+        """The routing table of each group, kept current by ``placements`` and ``members``."""
+        self._transport = transport
+        self.http_get = http_get
+        self.settings = settings
+        self.search_runtime = search_runtime
+        self.column_folder = column_folder
+        self.random = random
+        self.wall = wall
+        self._on_storage_error = on_storage_error
+        self._on_removed = on_removed
+        self.peers_up: dict[NodeId, float] = {}
+        """The event-loop time at which each peer was connected, directly or through a tunnel."""
+        self.events = EventReporter(self.node_id, clock, bus, known.members)
+
+        self._wire_raft()
+        self._wire_member_directory(identity, place, dial, protocols)
+        self._wire_routing(founded, first_number)
+        meta = self._wire_catalog(raise_format)
+        self._wire_replicas(founded)
+        self._wire_activity(first_number)
+        self._wire_databases(meta)
+        self._wire_failure_detection()
+        self._wire_rebalancing(meta, storage_was_full=storage_was_full)
+        self._wire_backups(meta)
+        self._wire_cleanup()
+        self._wire_standby(meta, other_cluster)
+        self._wire_housekeeping(is_ready)
+
+    # Wiring, in the order of construction.
+
+    def _wire_raft(self) -> None:
+        """Create the host of all local Raft groups."""
+        self.host = ReplicationHost(
+            node_id=self.node_id,
+            engine=self.engine,
+            clock=self.clock,
+            config=self.config,
+            random=self.random,
+            steady_s=self.wall.steady_s,
+            send=self._send,
+            on_leader=self.events.leader_changed,
+            on_storage_failed=self._on_storage_failed,
+            memory=self.memory,
+        )
+        self.host.on_crash = partial(self.supervisor.record_fatal, "Raft")
+
+    def _wire_member_directory(
+        self, identity: Identity, place: Endpoints, dial: Sequence[str], protocols: Protocols
+    ) -> None:
+        """Create the directory of members and their addresses."""
+        assert identity.known is not None
+        self.store_id = identity.store_id
+        self.member_directory = MemberDirectory(
+            self.node_id,
+            identity.store_id,
+            place,
+            self.initial_cluster,
+            identity.known,
+            protocols=protocols,
+            dial=dial,
+            heard=self.peers_up,
+            transport=self._transport,
+            random=self.random,
+            persist=lambda known: self.host.persist(identity.remember(known)),
+            on_change=self._follow_members,
+        )
+
+    def _wire_routing(self, founded: dict[GroupId, GroupTable], first_number: int) -> None:
+        """Create the relay, RPC, closed timestamps, the router and heartbeats."""
+        clock = self.clock
+        raft = self.config.raft
+        self.relay = Relay(
+            self.node_id,
+            self._transport,
+            self,
+            hello=self.member_directory.hello,
+            on_hello=partial(self.member_directory.on_hello, certified=None),
+            is_alive=lambda node: self.liveness.is_alive(node),  # noqa: PLW0108
+            first_number=first_number,
+            look_every_s=LOOK_EVERY_S,
+            silence_s=raft.election_ticks * raft.tick_ms / 1000,
+        )
+        self.rpc = PeerRpc(self.node_id, clock, self.relay, self._on_messages, first_number)
+        self.closed = ClosedTimestamps(self.host, self.rpc, clock)
+        self.staleness_bound = StalenessBound(
+            clock,
+            self.wall,
+            size=lambda: sum(1 for _ in self.member_directory.members),
+            quorum=lambda: smallest_quorum(self.tables, founded),
+        )
+        self.router = Router(
+            self.host,
+            self.rpc,
+            self.tables,
+            lambda: self.member_directory.members.cluster_version,
+            Partitions(0, self.initial_cluster.partition_count),
+        )
+        self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
+        self.heartbeats = CoalescedHeartbeats(
+            self.host,
+            self.rpc,
+            clock,
+            self.leaders,
+            self.closed,
+            cluster_version=self.router.cluster_version,
+            first_number=first_number,
+            asked=self.staleness_bound.ask,
+            heard=self.staleness_bound.hear,
+        )
+
+    def _wire_catalog(self, raise_format: Callable[[int], None]) -> MetaGroup:
+        """Create the meta group and its tables of API keys, members and placements."""
+        clock, config = self.clock, self.config
+        meta = MetaGroup(self.router, clock, config)
+        self.divergences = Divergences(meta, self.router.cluster_version)
+        self.api_keys = ApiKeys(
+            meta,
+            config.keys,
+            self.initial_cluster.admin_key,
+            lambda: clock.beyond(margin=0, lead=0),
+            lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
+        )
+        self.members = Members(
+            meta,
+            self.member_directory,
+            self.initial_cluster,
+            self.relay.direct,
+            is_missed=lambda node: self.liveness.state(node) != "active",
+            require_places=lambda members: self.rebalancer.require_places(members),  # noqa: PLW0108
+        )
+        self.cluster_version = ClusterVersion(
+            meta, self.rpc, self.members, self.member_directory, self.peers_up, raise_format
+        )
+        self.placements = Placements(
+            meta, self.router, self.initial_cluster, self.members, self._on_move
+        )
+        return meta
+
+    def _wire_replicas(self, founded: dict[GroupId, GroupTable]) -> None:
+        """Create snapshot transfer, the local replica set and the consistency check."""
+        engine, clock, config = self.engine, self.clock, self.config
+        self.incoming = Receiver(
+            self.host,
+            engine,
+            clock,
+            config.replication,
+            self.initial_cluster.cluster_id,
+            self._open_replica,
+        )
+        channels = Channels(
+            self._transport,
+            self.relay,
+            self.rpc,
+            self.incoming,
+            lambda node: self.member_directory.place_of(node).for_peers,
+        )
+        self.outgoing = Sender(
+            self.host,
+            engine,
+            clock,
+            channels.to,
+            self.random,
+            config.replication,
+            self.initial_cluster.cluster_id,
+        )
+        self._local_replicas = LocalReplicas(
+            self.host, engine, self.placements, founded, self.incoming
+        )
+        self.comparison = ConsistencyChecker(
+            self.host,
+            self.rpc,
+            engine,
+            config.replication,
+            self.random,
+            self.outgoing.rebuild,
+            self.events.replica_changed,
+            self.divergences.record,
+        )
+
+    def _wire_activity(self, incarnation: int) -> None:
+        """Create the registry of running Cypher transactions."""
+        slow_ms = self.config.limits.slow_statement_ms
+        self.activity = ClusterActivity(
+            ActivityRegistry(self.node_id, incarnation, self.wall, slow_ms),
+            self.rpc,
+            lambda: self.member_directory.members.present,
+        )
+
+    def _wire_databases(self, meta: MetaGroup) -> None:
+        """Open the default database, whose reads the approval of store repairs depends on."""
+        self.column_metrics = ColumnCacheMetrics()
+        self.search_metrics = SearchMetrics()
+        self.default = Database(self, self.router, meta)
+        self.replacements = Replacements(
+            meta,
+            self.members,
+            self.placements,
+            self.default.reads,
+            self.clock,
+            self.initial_cluster.cluster_id,
+        )
+
+    def _wire_failure_detection(self) -> None:
+        """Create the liveness and clock skew monitors, and the join that waits for them."""
+        config = self.config
+        self.liveness = Liveness(
+            self.rpc,
+            config.membership,
+            self.random,
+            up=self.peers_up,
+            present=lambda: self.member_directory.members.present,
+            on_change=self.events.liveness_changed,
+        )
+        self.clocks = ClockSkewMonitor(
+            self.wall,
+            self.rpc,
+            self.clock,
+            judges=lambda: self.member_directory.members.timekeepers,
+            offset_ms_max=config.replication.clock_offset_ms_max,
+            on_trusted=self.host.flush_soon,
+        )
+        self.join_progress = JoinProgress(self.members, self.clocks, self.wall)
+
+    def _wire_rebalancing(self, meta: MetaGroup, *, storage_was_full: bool) -> None:
+        """Create leader and replica balancing, and the disk monitor that informs both."""
+        self.leaderships = LeaderBalancer(self.router, self.peers_up)
+        self._replica_mover = ReplicaMover(self.host, self.placements, self.peers_up)
+        self.storage = DiskMonitor(
+            self.engine, self.host, self.rpc, self.events.publish_detail, was_full=storage_was_full
+        )
+        self.rebalancer = Rebalancer(
+            meta,
+            self.members,
+            self.placements,
+            self.config,
+            self.initial_cluster.replication_factor,
+            own=self.node_id,
+            heard=self.peers_up,
+            full=lambda: self.storage.without_room,
+            silent_s=lambda node: max(self.liveness.silent_s(node), self.storage.broken_s(node)),
+        )
+        self.progress = Progress(
+            meta,
+            self.router,
+            self.members,
+            self.placements,
+            self.rebalancer,
+            self.outgoing,
+        )
+
+    def _wire_backups(self, meta: MetaGroup) -> None:
+        self.backups = Backups(
+            initial_cluster=self.initial_cluster,
+            meta=meta,
+            router=self.router,
+            closed=self.closed,
+            engine=self.engine,
+            targets=self.targets,
+            clock=self.clock,
+            config=self.config,
+            steady_s=self.wall.steady_s,
+            api_keys=self.api_keys.list,
+            is_full=lambda: "full" in self.storage.states().values(),
+            publish=self.events.publish_detail,
+        )
+
+    def _wire_cleanup(self) -> None:
+        """Create MVCC garbage collection and the transaction sweep."""
+        engine, clock, config = self.engine, self.clock, self.config
+        self._retention = MvccGarbageCollector(self.host, self.closed, engine, clock, config)
+        self._sweep = Sweep(self.router, self.default.recovery, clock, config)
+
+    def _wire_standby(self, meta: MetaGroup, other_cluster: OtherCluster) -> None:
+        self.following = Standby(
+            initial_cluster=self.initial_cluster,
+            meta=meta,
+            router=self.router,
+            closed=self.closed,
+            engine=self.engine,
+            clock=self.clock,
+            config=self.config,
+            other=other_cluster,
+            backups=self.backups,
+            restores=self.default.restores,
+            indexes=self.default.indexes,
+            api_keys=self.api_keys,
+            size=lambda: len(self.member_directory.members.present),
+            on_change=self.events.standby_changed,
+        )
+
+    def _wire_housekeeping(self, is_ready: Callable[[], bool]) -> None:
+        self.ready_servers = ReadyServers(self.rpc, self.member_directory, is_ready)
+        self.housekeeping = Housekeeping(
+            self.node_id,
+            self.config.raft,
+            engine=self.engine,
+            host=self.host,
+            liveness=self.liveness,
+            relay=self.relay,
+            reads=self.default.reads,
+            ready_servers=self.ready_servers,
+            restart_fence=self.following.restart_fence,
+            disks=self.storage,
+            clocks=self.clocks,
+            leader_balancer=self.leaderships,
+            snapshots=self.incoming,
+            connected=self.peers_up,
+            follow_members=self._follow_members,
+        )
+
+    # Callbacks of subsystems.
+
+    def _send(self, peer: NodeId, messages: list[Message]) -> None:
+        self.rpc.send_messages(peer, messages)
+
+    def _on_messages(self, peer: NodeId, messages: list[Message]) -> None:
+        self.host.on_messages(peer, messages)
+
+    def _open_replica(self, group: GroupId) -> None:
+        self._local_replicas.open(group)
+
+    def _on_move(self, group: GroupId, before: GroupTable, after: GroupTable) -> None:
+        self.progress.note(before, after)
+        self.events.placement_changed(group, before, after)
+
+    def _on_storage_failed(self, error: KotobaError) -> None:
+        """Tell the other servers at once, so that they elect other leaders."""
+        self.storage.look()
+        self._on_storage_error(error)
+
+    # Callbacks that the running server implements.
+
+    @abstractmethod
+    def _follow_members(self) -> None: ...
+
+    @abstractmethod
+    def on_frames(self, peer: NodeId, frames: list[bytes]) -> None: ...
+
+    @abstractmethod
+    def on_peer_up(self, peer: NodeId) -> None: ...
+
+    @abstractmethod
+    def on_peer_down(self, peer: NodeId) -> None: ...
