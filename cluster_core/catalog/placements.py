@@ -4,16 +4,29 @@ The desired placement of a partition changes through the meta group's log, so it
 each replica id only once. Every server has a replica of that group, so the table is local but may
 be stale: call :meth:`Placements.bring_up_to_date` before acting on it.
 ``jobs/rebalance/local_replicas.py`` and ``jobs/rebalance/replica_mover.py`` carry out the changes.
+
+The groups of a database enter and leave the table with its row (``database_table.py``), so both are
+loaded together. A group without a stored table still has the one that it was founded with.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, Literal
 
 import msgspec
 
+from cluster_core.catalog.database_table import (
+    COUNTERS_KEY,
+    Counters,
+    DatabaseId,
+    DatabaseInfo,
+    DatabaseRow,
+    DatabaseTable,
+    decode_counters,
+    decode_row,
+)
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, group_of, name_of
@@ -26,7 +39,7 @@ from cluster_core.errors import (
     OutcomeUnknown,
 )
 from cluster_core.raft import Configuration, decode_configuration, encode_configuration
-from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
@@ -37,6 +50,7 @@ from cluster_core.topology.placement.layout import Wanted
 from cluster_core.topology.placement.table import (
     GroupTable,
     observed,
+    smallest_quorum,
     with_learners,
     with_replicas,
     with_voters,
@@ -79,7 +93,7 @@ _READ_INDEX: Final = Method("placement.index", EMPTY, Codec.unsigned(8))
 class Placements:
     """Keeps the local partition table, ``tables``, current, and commits changes to it.
 
-    ``on_change(group, before, after)`` is called for each change that is applied here.
+    ``on_change(group, before, after)`` is called for each change of a group that is applied here.
     """
 
     def __init__(
@@ -91,7 +105,17 @@ class Placements:
         on_change: Callable[[GroupId, GroupTable, GroupTable], None],
     ) -> None:
         self.tables = router.tables
-        self._founded = dict(router.tables)
+        self.founded = dict(router.tables)
+        """The first table of each group."""
+        self.databases = DatabaseTable(router.partitions)
+        self.on_dropped: Final[list[Callable[[DatabaseInfo], None]]] = []
+        """Called when the groups of a database have left ``tables``."""
+        self.changed: set[GroupId] = set(router.tables)
+        """The groups whose table has come, changed or gone. ``LocalReplicas`` consumes them."""
+        self.unsettled: set[GroupId] = set()
+        """The partitions with a move under way."""
+        self.version = 0
+        """Grows whenever the table of a partition comes, changes or goes."""
         self._settled = dict(router.tables)
         """The last table of each group that this server saw settled."""
         self._meta = meta
@@ -99,8 +123,11 @@ class Placements:
         self._replication_factor = initial_cluster.replication_factor
         self._members = members
         self._on_change = on_change
+        self._smallest_quorum: tuple[object, int] = (None, 1)
         self._seen = -1
         """The meta group's applied index that ``tables`` reflects."""
+        self._source: Replica | None = None
+        """The meta replica that ``tables`` was loaded from. A snapshot replaces that object."""
         meta.serve(_CHANGE, self._serve_change)
         meta.serve(_OBSERVE, self._serve_observation)
         meta.serve(_READ_INDEX, self._serve_index)
@@ -119,37 +146,111 @@ class Placements:
         because no move takes their number below the smaller of what it was and what is wanted."""
         return min(len(self._settled[group].voters), len(self.tables[group].voters))
 
+    def smallest_quorum(self) -> int:
+        """A lower bound on the quorum size of any group. Every tick asks, so it is cached."""
+        inputs = self.version, self.tables[META_GROUP]
+        if inputs != self._smallest_quorum[0]:
+            self._smallest_quorum = inputs, smallest_quorum(self.tables, self.founded)
+        return self._smallest_quorum[1]
+
     def refresh(self) -> None:
-        """Load the table from the local meta replica, if that has advanced."""
+        """Load what has changed in the local meta replica. A rebuilt one first has to catch up."""
         meta = self._meta.replica
-        if meta is None or meta.applied == self._seen:
+        if meta is None or meta.applied < self._seen + (meta is self._source):
             return
-        self._seen = meta.applied
         self._members.refresh()
-        for key, value in meta.table(keys.PLACEMENT):
-            group, after = int.from_bytes(key, "big"), _decode_table(value)
-            before = self.tables[group]
-            if after == before:
-                continue
-            self.tables[group] = after
-            if after.settled:
-                self._settled[group] = after
-            replica = self._host.find(group)
-            if replica is not None:
-                replica.members = after.members
-            self._on_change(group, before, after)
+        if meta is not self._source:
+            rows = {_number(key): value for key, value in meta.scan_prefix(keys.DATABASE_ROWS)}
+            tables = {int.from_bytes(key): value for key, value in meta.table(keys.PLACEMENT)}
+            self._load(meta, {**dict.fromkeys(self.databases.rows), **rows}, tables)
+        elif changed := sorted(meta.changed_placements):
+            rows_changed = [key for key in changed if key.startswith(keys.DATABASE_ROWS)]
+            tables_changed = [key for key in changed if not key.startswith(keys.DATABASE_ROWS)]
+            self._load(
+                meta,
+                {_number(key): meta.get(key) for key in rows_changed},
+                {int.from_bytes(key[-keys.GROUP_BYTES :]): meta.get(key) for key in tables_changed},
+            )
+        self._seen = meta.applied
+
+    def _load(
+        self,
+        meta: Replica,
+        rows: Mapping[DatabaseId, bytes | None],
+        tables: Mapping[GroupId, bytes | None],
+    ) -> None:
+        """Take in stored values. Listeners are called last, since they may look up a database."""
+        self.databases.counters = decode_counters(meta.get(COUNTERS_KEY))
+        dropped = self._load_rows(rows)
+        moves = []
+        for group, value in tables.items():
+            if value is not None and (after := _decode_table(value)) != self.tables[group]:
+                moves.append((group, self.tables[group], after))
+                self._set(group, after)
+        meta.changed_placements.clear()
+        self._source, self._seen = meta, meta.applied
+        for info in dropped:
+            for listener in self.on_dropped:
+                listener(info)
+        for move in moves:
+            self._on_change(*move)
+
+    def _load_rows(self, values: Mapping[DatabaseId, bytes | None]) -> list[DatabaseInfo]:
+        """Replace rows, and add and remove their groups. Returns the databases that have gone."""
+        known = self.databases.rows
+        were_live = {key: known[key].info for key in values if _is_live(known.get(key))}
+        rows = [decode_row(value) for value in values.values() if value is not None]
+        for database in values:
+            self.databases.discard(database)
+        for row in rows:
+            self.databases.add(row)
+        dropped = [info for key, info in were_live.items() if not _is_live(known.get(key))]
+        for info in dropped:
+            self._remove(info.partitions.groups)
+        for row in rows:
+            if not row.info.is_live:
+                self.changed.update(row.info.partitions.groups)  # the store may have replicas
+            elif row.info.id not in were_live:
+                for group, table in row.first_tables():
+                    self.founded[group] = table
+                    self._set(group, table)
+        return dropped
+
+    def _set(self, group: GroupId, table: GroupTable) -> None:
+        self.tables[group] = table
+        self.changed.add(group)
+        self.version += 1
+        if table.settled:
+            self._settled[group] = table
+            self.unsettled.discard(group)
+        else:
+            self.unsettled.add(group)
+        replica = self._host.find(group)
+        if replica is not None:
+            replica.members = table.members
+
+    def _remove(self, groups: Collection[GroupId]) -> None:
+        for group in groups:
+            del self.tables[group], self.founded[group], self._settled[group]
+        self.unsettled.difference_update(groups)
+        self.changed.update(groups)
+        self.version += 1
 
     async def bring_up_to_date(self, deadline: float) -> None:
         """Wait until the local table is at least as recent as this call, or raise a KotobaError."""
         index = await self._meta.ask(_READ_INDEX, None, deadline)
+        try:
+            async with asyncio.timeout_at(deadline):
+                await self.reach(index)
+        except TimeoutError:
+            raise OutcomeUnknown("the partition table did not arrive in time") from None
+
+    async def reach(self, index: int) -> None:
+        """Wait until the local table reflects the committed ``index`` of the meta group."""
         meta = self._meta.replica
         if meta is None:
             raise NoLeader("the partition table is not available on this server yet; try again")
-        try:
-            async with asyncio.timeout_at(deadline):
-                await meta.reached(index)
-        except TimeoutError:
-            raise OutcomeUnknown("the partition table did not arrive in time") from None
+        await meta.reached(index)
         self.refresh()
 
     # Requests from any server. Each returns once committed; the replicas move afterwards.
@@ -194,13 +295,42 @@ class Placements:
 
     # At the meta leader.
 
+    async def leading(self) -> tuple[Replica, Evaluation]:
+        """As :meth:`MetaGroup.leading`, in a turn in which ``databases`` has every proposed row."""
+        while True:
+            replica, evaluation = self._meta.leading()
+            self.refresh()
+            if decode_counters(evaluation.plain(COUNTERS_KEY)) == self.databases.counters:
+                return replica, evaluation
+            if replica.applied == replica.raft.last_index:
+                raise NoLeader("the catalog of this server is not loaded yet; try again")
+            await replica.reached_while_leading(replica.raft.last_index)
+
+    def draft_row(
+        self,
+        replica: Replica,
+        database: DatabaseId,
+        row: DatabaseRow | None,
+        counters: Counters | None = None,
+    ) -> Draft:
+        """Begin a command that writes or deletes a row, in the turn of :meth:`leading`."""
+        counters = counters or self.databases.counters
+        counters = msgspec.structs.replace(counters, version=counters.version + 1)
+        draft = self._meta.draft(replica)
+        draft.put(COUNTERS_KEY, _encode(counters))
+        if row is None:
+            draft.delete(keys.database_row(database))
+        else:
+            draft.put(keys.database_row(database), _encode(row))
+        return draft
+
     async def _serve_index(self, peer: NodeId, request: None) -> int:
         replica, _ = self._meta.leading()
         return await replica.read_barrier()
 
     async def _serve_change(self, peer: NodeId, change: _Change) -> GroupTable:
         replica, evaluation = self._meta.leading()
-        before, members = self._table(evaluation, change.group), self._members.newest(evaluation)
+        before, members = self.newest(evaluation, change.group), self._members.newest(evaluation)
         try:
             after = self._changed(before, change, members)
         except KotobaError:
@@ -213,7 +343,9 @@ class Placements:
         replica, evaluation = self._meta.leading()
         draft = self._meta.draft(replica)
         for wanted in layout:
-            before = self._table(evaluation, wanted.group)
+            if not self._exists(evaluation, wanted.group):
+                continue
+            before = self.newest(evaluation, wanted.group)
             if before == self.tables[wanted.group]:  # else it was planned for another table
                 after = with_replicas(before, wanted.voters, wanted.learners)
                 draft.put(keys.placement(META_GROUP, wanted.group), _encode(after))
@@ -221,18 +353,29 @@ class Placements:
 
     async def _serve_observation(self, peer: NodeId, observation: _Observation) -> None:
         replica, evaluation = self._meta.leading()
-        before = self._table(evaluation, observation.group)
-        if before.version == observation.version:
+        before = self.newest(evaluation, observation.group)
+        is_of_predecessor = observation.highest < min(self.founded[observation.group].members)
+        if before.version == observation.version and not is_of_predecessor:
             configuration = decode_configuration(observation.configuration)
             after = observed(before, configuration, observation.highest)
             await self._put(replica, observation.group, before, after)
 
-    def _table(self, evaluation: Evaluation, group: GroupId) -> GroupTable:
-        """Return the newest table of ``group``, including changes in flight."""
-        if group not in self._founded:
+    def newest(self, evaluation: Evaluation, group: GroupId) -> GroupTable:
+        """Return the table of ``group``, including changes in flight. Raises NotFound."""
+        if not self._exists(evaluation, group):
             raise NotFound(f"there is no partition {group - 1}")
         value = evaluation.plain(keys.placement(META_GROUP, group))
-        return self._founded[group] if value is None else _decode_table(value)
+        return self.founded[group] if value is None else _decode_table(value)
+
+    def _exists(self, evaluation: Evaluation, group: GroupId) -> bool:
+        """False from the proposal of a drop on: a later table would outlive its database."""
+        if group not in self.founded:
+            return False
+        owner = self.databases.owners.get(group)
+        if owner is None or owner is self.databases.default:
+            return True
+        value = evaluation.plain(keys.database_row(owner.id))
+        return value is not None and decode_row(value).info.is_live
 
     async def _put(
         self, replica: Replica, group: GroupId, before: GroupTable, after: GroupTable
@@ -268,6 +411,14 @@ class Placements:
         for node in nodes:
             _require_may_vote(members, node)
         return with_voters(table, nodes)
+
+
+def _number(key: bytes) -> DatabaseId:
+    return int.from_bytes(key[len(keys.DATABASE_ROWS) :])
+
+
+def _is_live(row: DatabaseRow | None) -> bool:
+    return row is not None and row.info.is_live
 
 
 def _moved(table: GroupTable, source: NodeId, target: NodeId, members: MemberList) -> GroupTable:

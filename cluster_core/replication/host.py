@@ -237,8 +237,10 @@ class ReplicationHost:
 
     def remove(self, replica: Replica) -> None:
         """Drop a replica that left its group. The caller deletes its keys in this turn."""
-        assert not replica.is_leader
         assert self.find(replica.group) is replica
+        if replica.is_leader:  # of a dropped database
+            replica.raft.step_down()
+        self._leaders.pop(replica.group, None)
         self.replicas.pop(replica.group, None)
         self.joining.pop(replica.group, None)
         self._withdrawn.pop(replica.group, None)
@@ -404,6 +406,10 @@ class ReplicationHost:
                     if node == peer:
                         replica.raft.peer_unreachable(other)
             self.mark(replica)
+
+    def elect(self, replica: Replica) -> None:
+        """Campaign in a new group, and again if the other founders do not exist yet."""
+        self._failover.leader_lost(replica, lost=0)
 
     def _campaign(self, replica: Replica) -> None:
         replica.raft.campaign()
@@ -635,7 +641,7 @@ class ReplicationHost:
                 self.mark(replica)
         outbox: dict[NodeId, list[Message]] = {}
         for replica, message in taken.messages:
-            if message.target == replica.id:
+            if message.target == replica.id and replica.members:  # else it was removed
                 replica.raft.step(message)
                 self.mark(replica)
             else:

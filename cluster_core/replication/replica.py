@@ -57,6 +57,8 @@ exhausted on a majority of the voters.
 
 _RECORD: Final = keys.RECORD[0]
 
+_PLACEMENTS: Final = (keys.table_prefix(META_GROUP, keys.PLACEMENT), keys.DATABASE_ROWS)
+
 APPLIED_STATE: Final = b"applied"
 CONFIGURATION_STATE: Final = b"configuration"
 HIGHEST_STATE: Final = b"highest-replica"
@@ -108,6 +110,9 @@ class Replica:
 
     changed_indexes: set[int]
     """In the meta group, the applied index changes that the catalog's cache has yet to read."""
+
+    changed_placements: set[bytes]
+    """Likewise, the keys of changed group tables and database rows."""
 
     mode: Mode
     """The applied mode. A leader obeys the mode of its evaluation instead."""
@@ -184,6 +189,7 @@ class Replica:
     def _read_state(self) -> None:
         """Load the mode, the GC threshold and the highest replica id."""
         self.changed_indexes = set()
+        self.changed_placements = set()
         self._mode_key = mode_key(self.group)
         self.mode = read_mode(self._engine, self.group)
         self.horizon = read_horizon(self._engine, self.group)
@@ -451,6 +457,14 @@ class Replica:
         prefix = keys.table_prefix(self.group, table)
         return self._engine.scan(DATA, prefix, keys.after(prefix))
 
+    def scan_prefix(self, prefix: bytes) -> Scan:
+        """The applied pairs whose keys start with ``prefix``."""
+        return self._engine.scan(DATA, prefix, keys.after(prefix))
+
+    def get(self, key: bytes) -> bytes | None:
+        """The applied value of an unversioned key."""
+        return self._engine.get(DATA, key)
+
     def state(self, name: bytes) -> bytes | None:
         """The applied value of the state key ``name``."""
         return self._engine.get(DATA, keys.state(self.group, name))
@@ -530,6 +544,7 @@ class Replica:
                 self._apply_command(batch, command)
                 if self.group == META_GROUP:
                     self._note_index_changes(command)
+                    self._note_placement_changes(command)
                     self.await_applied()
                 self.applied_timestamp = max(self.applied_timestamp, command.timestamp)
             self._settle_proposal(entry)
@@ -591,6 +606,10 @@ class Replica:
         for key in (*command.puts[::2], *command.deletes):
             if key.startswith(prefix):
                 self.changed_indexes.add(int.from_bytes(key[len(prefix) :], "big"))
+
+    def _note_placement_changes(self, command: Command) -> None:
+        written = (*command.puts[::2], *command.deletes)
+        self.changed_placements.update(key for key in written if key.startswith(_PLACEMENTS))
 
     def _enter(self, batch: Batch, mode: Mode) -> None:
         if self.mode.name == "restoring":

@@ -48,6 +48,7 @@ class Server(Subsystems):
             **self.default.background_work(),
             "API keys": self.api_keys.run,
             "replica placement": self._local_replicas.run,
+            "database drops": self.database_drops.run,
             "replica mover": self._replica_mover.run,
             "standby replication": self.following.driver.run,
             "restart fence": self.following.restart_fence.run,

@@ -8,6 +8,8 @@ from functools import partial
 
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.catalog.database_drops import DatabaseDrops
+from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.initial_placement import partition_table
@@ -70,7 +72,7 @@ from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
 from cluster_core.server.ready_servers import ReadyServers
 from cluster_core.server.repair import Replacements
 from cluster_core.topology.membership.bootstrap import InitialCluster
-from cluster_core.topology.placement.table import GroupTable, smallest_quorum
+from cluster_core.topology.placement.table import GroupTable, GroupTables
 from cluster_core.txn.sweep import Sweep
 
 __all__ = ["Subsystems"]
@@ -126,7 +128,7 @@ class Subsystems(ABC):
         self.targets = targets
         self.bus = bus
         self.supervisor = supervisor
-        self.tables = dict(founded := partition_table(initial_cluster))
+        self.tables = GroupTables(partition_table(initial_cluster))
         """The routing table of each group, kept current by ``placements`` and ``members``."""
         self._transport = transport
         self.http_get = http_get
@@ -143,9 +145,10 @@ class Subsystems(ABC):
 
         self._wire_raft()
         self._wire_member_directory(identity, place, dial, protocols)
-        self._wire_routing(founded, first_number)
+        self._wire_routing(first_number)
         meta = self._wire_catalog(raise_format)
-        self._wire_replicas(founded)
+        self._wire_replicas()
+        self._wire_database_catalog(meta)
         self._wire_activity(first_number)
         self._wire_databases(meta)
         self._wire_failure_detection()
@@ -194,7 +197,7 @@ class Subsystems(ABC):
             on_change=self._follow_members,
         )
 
-    def _wire_routing(self, founded: dict[GroupId, GroupTable], first_number: int) -> None:
+    def _wire_routing(self, first_number: int) -> None:
         """Create the relay, RPC, closed timestamps, the router and heartbeats."""
         clock = self.clock
         raft = self.config.raft
@@ -215,7 +218,7 @@ class Subsystems(ABC):
             clock,
             self.wall,
             size=lambda: sum(1 for _ in self.member_directory.members),
-            quorum=lambda: smallest_quorum(self.tables, founded),
+            quorum=lambda: self.placements.smallest_quorum(),  # noqa: PLW0108
         )
         self.router = Router(
             self.host,
@@ -265,7 +268,7 @@ class Subsystems(ABC):
         )
         return meta
 
-    def _wire_replicas(self, founded: dict[GroupId, GroupTable]) -> None:
+    def _wire_replicas(self) -> None:
         """Create snapshot transfer, the local replica set and the consistency check."""
         engine, clock, config = self.engine, self.clock, self.config
         self.incoming = Receiver(
@@ -293,7 +296,11 @@ class Subsystems(ABC):
             self.initial_cluster.cluster_id,
         )
         self._local_replicas = LocalReplicas(
-            self.host, engine, self.placements, founded, self.incoming
+            self.host,
+            engine,
+            self.placements,
+            self.incoming,
+            lambda group: self.comparison.load([group]),
         )
         self.comparison = ConsistencyChecker(
             self.host,
@@ -304,6 +311,22 @@ class Subsystems(ABC):
             self.outgoing.rebuild,
             self.events.replica_changed,
             self.divergences.record,
+        )
+
+    def _wire_database_catalog(self, meta: MetaGroup) -> None:
+        """Create the commands that create and drop databases."""
+        local = self._local_replicas
+        self.database_drops = DatabaseDrops(
+            meta, self.router, self.placements, self.members, follow=local.follow, holds=local.holds
+        )
+        self.database_catalog = Databases(
+            meta,
+            self.router,
+            self.placements,
+            self.database_drops,
+            self.clock,
+            place=lambda groups: self.rebalancer.found(groups),  # noqa: PLW0108
+            follow=local.follow,
         )
 
     def _wire_activity(self, incarnation: int) -> None:

@@ -46,7 +46,15 @@ from functools import lru_cache
 from struct import Struct
 from typing import Final
 
-from cluster_core.common.types import ID_BYTES, Digest, EntityId, GroupId, Name, Timestamp
+from cluster_core.common.types import (
+    ID_BYTES,
+    META_GROUP,
+    Digest,
+    EntityId,
+    GroupId,
+    Name,
+    Timestamp,
+)
 
 _GROUP: Final = Struct(">H").pack
 _U32: Final = Struct(">I").pack
@@ -285,6 +293,14 @@ def split_version(key: bytes) -> tuple[bytes, Timestamp]:
 
 def placement(group: GroupId, of: GroupId) -> bytes:
     return _GROUP(group) + PLACEMENT + _GROUP(of)
+
+
+DATABASE_ROWS: Final = _GROUP(META_GROUP) + STATE + b"databases/"
+"""The prefix of the rows of databases (``catalog/database_table.py``)."""
+
+
+def database_row(database: int) -> bytes:
+    return DATABASE_ROWS + _U32(database)
 
 
 def log_entry(group: GroupId, index: int) -> bytes:

@@ -42,7 +42,8 @@ from cluster_core.topology.placement.balance import (
     unfinished_moves,
     yet_to_move,
 )
-from cluster_core.topology.placement.layout import Holder, Standing
+from cluster_core.topology.placement.founding import founding_places
+from cluster_core.topology.placement.layout import Holder, Layout, Standing, Wanted
 from cluster_core.topology.placement.meta_voters import next_voters
 
 __all__ = ["Rebalancer", "Rebalancing"]
@@ -165,7 +166,7 @@ class Rebalancer:
             try:
                 await self._look()
             except NoLeader:
-                self._moves = not all(one.settled for one in self._placements.tables.values())
+                self._moves = bool(self._placements.unsettled)
             except (KotobaError, TimeoutError) as error:
                 log.debug("rebalancing will be retried: %r", error)
 
@@ -258,6 +259,13 @@ class Rebalancer:
         if missing is not None:
             why = str(missing)
             raise InvalidRequest(why, errors=[{"where": "node_id", "why": why}])
+
+    def found(self, groups: Sequence[GroupId]) -> list[Wanted]:
+        """Choose the first members of new groups. Raises Unavailable if too few servers can."""
+        _, evaluation = self._meta.leading()
+        holders = self.holders(self._members.newest(evaluation))
+        layout = Layout(holders, self._placements.tables, self._replication_factor)
+        return list(founding_places(layout, groups, self.wanted.leader_zones))
 
     def unfinished(self, members: MemberList) -> Mapping[GroupId, int]:
         """The partitions with a move under way or planned, and how many replicas each has to move.

@@ -21,10 +21,12 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
+from cluster_core.errors import NotFound
 from cluster_core.raft import Change, Configuration
 
 __all__ = [
     "GroupTable",
+    "GroupTables",
     "initial_group",
     "next_change",
     "observed",
@@ -75,6 +77,13 @@ class GroupTable(msgspec.Struct, frozen=True, kw_only=True):
     def replica_at(self, node: NodeId) -> ReplicaId | None:
         """Return the desired replica on ``node``."""
         return next((one for one in self.wanted if self.members[one] == node), None)
+
+
+class GroupTables(dict[GroupId, GroupTable]):
+    """The partition table. A request that outlives its database fails here, with NotFound."""
+
+    def __missing__(self, group: GroupId) -> GroupTable:
+        raise NotFound("the database was dropped")
 
 
 def initial_group(nodes: Sequence[NodeId], voters: int, first_id: ReplicaId = 1) -> GroupTable:

@@ -75,7 +75,7 @@ def accepts_stale_placement_reports(patch: pytest.MonkeyPatch) -> None:
 
     async def take_it(self: Placements, peer: NodeId, observation: placements._Observation) -> None:
         replica, evaluation = self._meta.leading()
-        before = self._table(evaluation, observation.group)
+        before = self.newest(evaluation, observation.group)
         configuration = decode_configuration(observation.configuration)
         after = observed(before, configuration, observation.highest)
         await self._put(replica, observation.group, before, after)

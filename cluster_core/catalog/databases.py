@@ -1,0 +1,430 @@
+"""Database catalog: looks up, creates and drops databases.
+
+**Creation** is one entry in the meta group's log. It assigns an id, consecutive group numbers, and
+the first members of each group by member id. A server founds its replicas when it applies that
+entry (``jobs/rebalance/local_replicas.py``). A wiped store returns under another member id, so it
+is no founder.
+
+**A drop** begins with one entry that removes the groups from the partition table.
+``database_drops.py`` completes it.
+
+Group numbers are assigned in a cycle, so one is reused as late as possible. Replica ids and
+database ids only grow. Raft messages and snapshots name the former and requests the latter, so
+nothing that was meant for a dropped database reaches its successor.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import builtins
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster_core.catalog.database_drops import DatabaseDrops
+from cluster_core.catalog.database_table import (
+    DEFAULT_NAME,
+    SYSTEM_NAME,
+    DatabaseId,
+    DatabaseInfo,
+    DatabaseRow,
+    Founders,
+    LiveState,
+    valid_name,
+)
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.placements import Placements
+from cluster_core.common import versions
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import FIRST_PARTITION_GROUP, GroupId, NodeId, Timestamp
+from cluster_core.errors import (
+    AlreadyExists,
+    InvalidRequest,
+    KotobaError,
+    NotFound,
+    OutcomeUnknown,
+    RetryError,
+    Unavailable,
+)
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
+from cluster_core.topology.placement.layout import Wanted
+
+__all__ = [
+    "ALL_PARTITIONS_MAX",
+    "DATABASES_MAX",
+    "DEFAULT_NAME",
+    "PARTITIONS_MAX",
+    "SYSTEM_NAME",
+    "DatabaseInfo",
+    "Databases",
+]
+
+_T = TypeVar("_T")
+
+DATABASES_MAX: Final = 1_000
+"""The most databases, counting ``neo4j`` and those that are being dropped."""
+
+PARTITIONS_MAX: Final = 1_024
+"""The most partitions of one database."""
+
+ALL_PARTITIONS_MAX: Final = 4_096
+"""The most partitions of all databases. Each is a Raft group, which costs memory even when idle."""
+
+GROUP_MAX: Final = 0xFFFE
+"""The highest group number. The next is ``keys.NODE_SCOPE``."""
+
+FOUND_TIMEOUT_S: Final = 0.3
+"""The time that a creation waits for a slow server. That server catches up when it is asked."""
+
+
+class _Create(msgspec.Struct, array_like=True, frozen=True):
+    """``requested_at`` and the sender identify the request, so that it may be repeated."""
+
+    name: str
+    partition_count: Annotated[int, msgspec.Meta(ge=1, le=PARTITIONS_MAX)]
+    state: LiveState
+    requested_at: Timestamp
+
+
+class _Created(msgspec.Struct, array_like=True, frozen=True):
+    info: DatabaseInfo
+    index: int
+    """A meta replica that has applied this index knows the database."""
+
+
+class _SetState(msgspec.Struct, array_like=True, frozen=True):
+    id: DatabaseId
+    state: LiveState
+
+
+class _Drop(msgspec.Struct, array_like=True, frozen=True):
+    """Names the id, so that a repeated request cannot drop a successor of the same name."""
+
+    id: DatabaseId
+    in_any_mode: bool
+
+
+_CREATE: Final = Method("databases.create", _Create, _Created)
+_FOUND: Final = Method("databases.found", _Created, list[GroupId], cancellable=True)
+_SET_STATE: Final = Method("databases.state", _SetState, EMPTY)
+_DROP: Final = Method("databases.drop", _Drop, list[NodeId])
+
+
+class Databases:
+    """The databases of the cluster. Lookups read the local meta replica, which may be stale.
+
+    ``place(groups)`` chooses the first members of new groups. ``follow()`` creates and removes the
+    local replicas at once.
+    """
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        router: Router,
+        placements: Placements,
+        drops: DatabaseDrops,
+        clock: HybridClock,
+        *,
+        place: Callable[[Sequence[GroupId]], Sequence[Wanted]],
+        follow: Callable[[], None],
+    ) -> None:
+        self._meta = meta
+        self._router = router
+        self._placements = placements
+        self._table = placements.databases
+        self._drops = drops
+        self._clock = clock
+        self._place = place
+        self._follow = follow
+        self.default: Final = self._table.default
+        self.creation_guards: Final[builtins.list[Callable[[Evaluation], None]]] = []
+        """Called at the meta leader, in the turn that proposes a creation. Each may refuse it."""
+        meta.serve(_CREATE, self._serve_create)
+        meta.serve(_SET_STATE, self._serve_set_state)
+        meta.serve(_DROP, self._serve_drop)
+        router.rpc.serve(_FOUND, self._serve_found)
+
+    # Lookups. They return only live databases.
+
+    def find(self, name: str) -> DatabaseInfo | None:
+        """Return the database of this name, in any case. See also :meth:`resolve`."""
+        if name == DEFAULT_NAME:
+            return self.default
+        self._placements.refresh()
+        return _if_live(self._table.named.get(_folded(name)))
+
+    def by_id(self, database: DatabaseId) -> DatabaseInfo | None:
+        if database == self.default.id:
+            return self.default
+        self._placements.refresh()
+        row = self._table.rows.get(database)
+        return None if row is None else _if_live(row.info)
+
+    def of_group(self, group: GroupId) -> DatabaseInfo | None:
+        """Return the database of a group in ``router.tables``. It leaves those unchanged."""
+        return _if_live(self._table.owners.get(group))
+
+    def list(self, *, with_dropping: bool = False) -> builtins.list[DatabaseInfo]:
+        """Return the databases in the order of their creation, so ``neo4j`` first."""
+        self._placements.refresh()
+        found = (info for info in self._table.named.values() if with_dropping or info.is_live)
+        return sorted(found, key=lambda info: info.id)
+
+    def was_dropped(self, database: DatabaseId) -> bool:
+        """True if the id is known to be dead, as opposed to live or too new for this server."""
+        return self.by_id(database) is None and database < self._table.counters.next_id
+
+    async def catch_up(self, deadline: float) -> None:
+        """Wait until lookups reflect every command that has returned. Raises a KotobaError."""
+        await self._placements.bring_up_to_date(deadline)
+
+    async def resolve(self, name: str, deadline: float) -> DatabaseInfo:
+        """Like :meth:`find`, but catches up before it raises NotFound."""
+        info = self.find(name)
+        if info is None:
+            try:
+                await self.catch_up(deadline)
+            except OutcomeUnknown as error:
+                raise Unavailable(f"cannot look up the database: {error.detail}") from None
+            info = self.find(name)
+        if info is None:
+            raise _not_found(name)
+        return info
+
+    # Commands, from any server.
+
+    async def create(
+        self, name: str, partition_count: int, deadline: float, *, state: LiveState = "online"
+    ) -> DatabaseInfo:
+        """Create a database, and return once each of its partitions has a leader.
+
+        Raises InvalidRequest for a bad name or at a limit, AlreadyExists, a RetryError if nothing
+        was created, or OutcomeUnknown. A standby creates only ``restoring`` databases.
+        """
+        name = valid_name(name)
+        if not 1 <= partition_count <= PARTITIONS_MAX:
+            raise _invalid("partitions", f"a database has 1 to {PARTITIONS_MAX:,} partitions")
+        if name == DEFAULT_NAME:
+            raise _exists(self.default)
+        self._require_version()
+        request = _Create(name, partition_count, state, self._clock.now())
+        created = await self._repeat(lambda: self._meta.ask(_CREATE, request, deadline), deadline)
+        await self._await_leaders(created, deadline)
+        return created.info
+
+    async def set_state(self, database: DatabaseId, state: LiveState, deadline: float) -> None:
+        """Change the state of a live database other than ``neo4j``. Raises NotFound."""
+        self._require_version()
+        request = _SetState(database, state)
+        await self._repeat(lambda: self._meta.ask(_SET_STATE, request, deadline), deadline)
+        await self.catch_up(deadline)
+
+    async def drop(self, name: str, deadline: float, *, in_any_mode: bool = False) -> DatabaseInfo:
+        """Drop a database. On return it can commit nothing more, and its name is free.
+
+        Raises InvalidRequest for ``neo4j`` and ``system``, NotFound, a RetryError if nothing was
+        dropped, or OutcomeUnknown. A drop that has begun is completed even then. A standby drops
+        only with ``in_any_mode``.
+        """
+        if _folded(name) in (DEFAULT_NAME, SYSTEM_NAME):
+            raise _invalid("name", f"the database `{_folded(name)}` cannot be dropped")
+        try:
+            await self.catch_up(deadline)
+        except OutcomeUnknown as error:
+            raise Unavailable(f"cannot look up the database: {error.detail}") from None
+        info = self._table.named.get(_folded(name))
+        if info is None:
+            raise _not_found(name)
+        request = _Drop(info.id, in_any_mode)
+        awaited: Sequence[NodeId] = ()
+
+        async def attempt() -> None:
+            nonlocal awaited
+            awaited = await self._meta.ask(_DROP, request, deadline)
+            if awaited:
+                raise OutcomeUnknown("servers have yet to confirm")
+
+        try:
+            await self._repeat(attempt, deadline)
+        except OutcomeUnknown:
+            if awaited:
+                raise OutcomeUnknown(self._drops.explain(info, awaited)) from None
+            raise
+        return replace(info, state="dropped")
+
+    async def _repeat(self, attempt: Callable[[], Awaitable[_T]], deadline: float) -> _T:
+        """Repeat an idempotent request while its outcome is unknown."""
+        unknown: OutcomeUnknown | None = None
+        while True:
+            try:
+                return await attempt()
+            except OutcomeUnknown as error:
+                unknown = error
+            except RetryError:
+                if unknown is None:
+                    raise
+            if not self._router.may_try_again(deadline):
+                raise unknown
+            await asyncio.sleep(RETRY_DELAY_S)
+
+    def _require_version(self) -> None:
+        current = self._router.cluster_version()
+        versions.require_version(current, versions.DATABASES, "a second database")
+
+    async def _await_leaders(self, created: _Created, deadline: float) -> None:
+        """Make all connected servers apply a creation, and wait for the elections."""
+        rpc, info = self._router.rpc, created.info
+        leaderless = set(info.partitions.groups)
+
+        async def ask(node: NodeId) -> None:
+            limit = min(deadline, within(FOUND_TIMEOUT_S))
+            try:
+                async with asyncio.timeout_at(limit):
+                    led = await rpc.call(node, _FOUND, created, limit)
+            except (KotobaError, TimeoutError):
+                return
+            leaderless.difference_update(led)
+            self._router.learn_leaders({node: led})
+
+        while True:
+            await asyncio.gather(*map(ask, sorted({*rpc.peers, self._router.node_id})))
+            if self.was_dropped(info.id) or (not leaderless and self.by_id(info.id) is not None):
+                return
+            if not self._router.may_try_again(deadline):
+                raise OutcomeUnknown(f"the database `{info.name}` was created, and is starting")
+            await asyncio.sleep(RETRY_DELAY_S)
+
+    async def _serve_found(self, peer: NodeId, created: _Created) -> builtins.list[GroupId]:
+        """Found the local replicas, and return the groups that this server is ready to lead."""
+        await self._placements.reach(created.index)
+        self._follow()
+        info = self.by_id(created.info.id)
+        replicas = map(self._router.host.replicas.get, info.partitions.groups if info else ())
+        return [replica.group for replica in replicas if replica and replica.evaluation]
+
+    # At the meta leader.
+
+    async def _serve_create(self, peer: NodeId, request: _Create) -> _Created:
+        replica, evaluation = await self._placements.leading()
+        known = self._table.named.get(request.name)
+        if known is not None and self._is_created_by(known, peer, request):
+            return _Created(known, replica.applied)
+        try:
+            row = self._new_row(peer, request, evaluation)
+        except KotobaError:
+            await confirm(replica)
+            raise
+        counters = replace(
+            self._table.counters,
+            next_id=row.info.id + 1,
+            next_group=row.info.partitions.groups.stop,
+        )
+        draft = self._placements.draft_row(replica, row.info.id, row, counters)
+        await self._meta.propose(replica, draft)
+        return _Created(row.info, draft.index)
+
+    def _is_created_by(self, info: DatabaseInfo, peer: NodeId, request: _Create) -> bool:
+        row = self._table.rows.get(info.id)
+        return row is not None and (row.creator, info.created_at) == (peer, request.requested_at)
+
+    def _new_row(self, peer: NodeId, request: _Create, evaluation: Evaluation) -> DatabaseRow:
+        self._require_version()
+        name, named = valid_name(request.name), self._table.named
+        if request.state == "online":
+            _require_writable(evaluation)
+        if name in named:
+            raise _exists(named[name])
+        for guard in self.creation_guards:
+            guard(evaluation)
+        if len(named) >= DATABASES_MAX:
+            raise _invalid("name", f"a cluster has at most {DATABASES_MAX:,} databases")
+        used = sum(info.partitions.count for info in named.values())
+        if used + request.partition_count > ALL_PARTITIONS_MAX:
+            raise _invalid(
+                "partitions",
+                f"all databases together have at most {ALL_PARTITIONS_MAX:,} partitions, "
+                f"and {used:,} exist",
+            )
+        counters, partitions = self._table.counters, self._allocate(request.partition_count)
+        info = DatabaseInfo(counters.next_id, name, request.state, partitions, request.requested_at)
+        places = self._place(partitions.groups)
+        founders = tuple(Founders(wanted.nodes, len(wanted.voters)) for wanted in places)
+        return DatabaseRow(info, peer, counters.next_replica, founders)
+
+    def _allocate(self, count: int) -> Partitions:
+        """Find ``count`` consecutive free group numbers, after the last ones if possible."""
+        lowest = self.default.partitions.groups.stop
+        for start in (max(lowest, self._table.counters.next_group), lowest):
+            first = start
+            for group in range(start, GROUP_MAX + 1):
+                if group in self._table.owners:
+                    first = group + 1
+                elif group - first + 1 == count:
+                    return Partitions(first - FIRST_PARTITION_GROUP, count)
+        raise Unavailable(
+            "no partition numbers are free until every server has deleted the dropped databases; "
+            "start or remove the servers that are down"
+        )
+
+    async def _serve_set_state(self, peer: NodeId, request: _SetState) -> None:
+        replica, _ = await self._placements.leading()
+        row = self._table.rows.get(request.id)
+        if row is None or not row.info.is_live:
+            await confirm(replica)
+            raise NotFound("the database was dropped")
+        row = replace(row, info=replace(row.info, state=request.state))
+        await self._meta.propose(replica, self._placements.draft_row(replica, request.id, row))
+
+    async def _serve_drop(self, peer: NodeId, request: _Drop) -> builtins.list[NodeId]:
+        """Begin or continue a drop. Returns the servers that it still waits for."""
+        replica, evaluation = await self._placements.leading()
+        row = self._table.rows.get(request.id)
+        if row is not None and row.info.is_live:
+            if not request.in_any_mode:
+                await _refusing(replica, evaluation)
+            await self._drops.begin(replica, evaluation, row)
+        return await self._drops.advance(request.id)
+
+
+async def _refusing(replica: Replica, evaluation: Evaluation) -> None:
+    """As :func:`_require_writable`, with confirmed leadership. It yields only if it raises."""
+    try:
+        _require_writable(evaluation)
+    except KotobaError:
+        await confirm(replica)
+        raise
+
+
+def _require_writable(evaluation: Evaluation) -> None:
+    if evaluation.mode.name in ("following", "fenced"):
+        raise evaluation.mode.refusal()
+
+
+def _if_live(info: DatabaseInfo | None) -> DatabaseInfo | None:
+    return info if info is not None and info.is_live else None
+
+
+def _folded(name: str) -> str:
+    """Fold the case of ASCII only: the Kelvin sign is no ``k``."""
+    return name.lower() if name.isascii() else name
+
+
+def _not_found(name: str) -> NotFound:
+    return NotFound(f"there is no database `{name[:63]}`")
+
+
+def _exists(info: DatabaseInfo) -> KotobaError:
+    if info.is_live:
+        return AlreadyExists(f"the database `{info.name}` exists")
+    return Unavailable(f"a database `{info.name}` is still being dropped; try again")
+
+
+def _invalid(where: str, why: str) -> InvalidRequest:
+    return InvalidRequest(why, errors=[{"where": where, "why": why}])
