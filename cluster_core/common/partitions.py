@@ -53,6 +53,10 @@ class Partitions(msgspec.Struct, array_like=True, frozen=True, gc=False):
         assert partition in self
         return partition - self.first
 
+    def title_of(self, group: GroupId) -> str:
+        """Return the name of one of the groups for messages."""
+        return f"partition {group - FIRST_PARTITION_GROUP - self.first}"
+
     def absolute(self, relative: int) -> Partition:
         assert 0 <= relative < self.count
         return self.first + relative

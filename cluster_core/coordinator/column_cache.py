@@ -20,13 +20,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing, closing, suppress
 from copy import copy
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain, compress, starmap
-from operator import attrgetter
+from itertools import compress, starmap
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -58,7 +57,7 @@ from cluster_core.coordinator.read.version_source import (
 from cluster_core.errors import HistoryCollected, KotobaError, OutcomeUnknown
 from cluster_core.graph.model.records import VERTEX, record_kind, split_edge
 from cluster_core.query.cached_scans import CachedGather
-from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.router import Router
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import together
 from cluster_core.storage import keys
@@ -97,7 +96,6 @@ _KEY: Final = np.dtype(
 """A versioned ENTITY key. An id is unique only together with its group."""
 _CHANGES_PER_TURN: Final = 200
 _TYPES_PER_TURN: Final = 2_000
-_KEPT_SINCE: Final = attrgetter("horizon", "mode.begins")
 
 _Read = Callable[[NodeId, list[Partition]], Coroutine[None, None, None]]
 
@@ -137,7 +135,7 @@ class ColumnCache:
         self,
         source: VersionSource,
         queries: Queries,
-        host: ReplicationHost,
+        router: Router,
         history: History,
         files: SavedGenerations,
         metrics: ColumnCacheMetrics,
@@ -147,7 +145,7 @@ class ColumnCache:
     ) -> None:
         self._source = source
         self._queries = queries
-        self._host = host
+        self._router = router
         self._epoch, self._quarantine_changes = history
         self._files = files
         self._files_quarantines = 0
@@ -295,9 +293,7 @@ class ColumnCache:
         """A read below the GC threshold is left to the store, which refuses it."""
         if point.timestamp == generation.watermark > generation.floor:
             return True
-        replicas = self._host.replicas.values()  # ``kept_since`` would take a call for each
-        kept_since: Iterable[Timestamp] = chain.from_iterable(map(_KEPT_SINCE, replicas))
-        return point.timestamp >= max(generation.floor, *kept_since, 0)
+        return point.timestamp >= max(generation.floor, self._router.kept_since())
 
     def _replace(self, current: _Current | None) -> None:
         if self._current is not None:
@@ -532,7 +528,7 @@ class ColumnCache:
 
     async def _reopened(self, point: ReadPoint) -> _Current | None:
         """Apply rule 4. Return None if there are no files, or if they cannot be brought forward."""
-        cursor = ChangeCursor(self._host, self._epoch)
+        cursor = ChangeCursor(self._router, self._epoch)
         self._note_divergence()  # the cursor sees only later ones
         if (found := await self._files.open(self._budget)) is None:
             return None
@@ -559,7 +555,7 @@ class ColumnCache:
         return Builder(timestamp, file, scratch, self._budget.resize_build, _resting())
 
     async def _built(self, point: ReadPoint) -> _Current:
-        cursor, owner = ChangeCursor(self._host, self._epoch), self._files.owner()
+        cursor, owner = ChangeCursor(self._router, self._epoch), self._files.owner()
         builder = await self._builder(point.timestamp)
         began = asyncio.get_running_loop().time()
         for server, partitions in self._source.by_server(sorted(point.applied), point).items():

@@ -24,6 +24,7 @@ from cluster_core.columns.properties import LIST_TAGS, NULL, TEXT, UNCACHED
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, NodeId
 from cluster_core.graph.model.cid import cid_text
@@ -125,7 +126,7 @@ class CachedGather(ScatterGather):
             await view.hold_vertices()
             if task.kind != VERTEX:
                 await view.hold_edges(task.labels or None)
-            scan = _ColumnScan(view, task, where, self.host.partition_count)
+            scan = _ColumnScan(view, task, where, self.host.partitions)
             if scan.stored_pairs() >= self.limits.query_scanned_max:
                 raise _Unsuitable  # the store truncates the result
             if isinstance(task, CountTask):
@@ -172,7 +173,11 @@ class _ColumnScan:
     """One task over all partitions, on a view of the cache."""
 
     def __init__(
-        self, view: GraphView, task: ScanTask | CountTask, where: Where | None, partitions: int
+        self,
+        view: GraphView,
+        task: ScanTask | CountTask,
+        where: Where | None,
+        partitions: Partitions,
     ) -> None:
         if task.kind != VERTEX and view.generation.omits_edges:
             raise _Unsuitable
@@ -180,7 +185,7 @@ class _ColumnScan:
         self._table = view.vertices if task.kind == VERTEX else view.edges
         self._task = task
         self._where = where
-        self._partition_count = np.uint64(partitions)
+        self._first, self._count = np.uint64(partitions.first), np.uint64(partitions.count)
         self._predicates: dict[int, Callable[[Mapping[str, Value]], bool]] = {}
 
     def stored_pairs(self) -> int:
@@ -258,7 +263,7 @@ class _ColumnScan:
     def _partitions(self, numbers: Array) -> Array:
         view = self._view
         homes = numbers if self._table is view.vertices else view.generation.source.take(numbers)
-        partitions: Array = view.vertices.id.take(homes) % self._partition_count
+        partitions: Array = self._first + view.vertices.id.take(homes) % self._count
         return partitions
 
     def _between(self, numbers: Array, low: bytes, high: bytes) -> Array:

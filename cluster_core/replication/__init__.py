@@ -3,6 +3,7 @@
 - ``host.py``, ``replica.py``, ``log_store.py``: the flush loop, apply, and the stored Raft log.
 - ``evaluation.py``, ``command.py``, ``intents.py``, ``locks.py``: proposer-evaluated writes.
 - ``heartbeats.py``, ``failover.py``: coalesced heartbeats, quiescence and fast leader election.
+- ``replica_tables.py``, ``scope.py``: the replicas of each server, and of each database.
 - ``confirmed_leaders.py``, ``ack_barrier.py``, ``closed_timestamps.py``: support for reads.
 - ``mvcc_gc.py``, ``consistency_check.py``, ``snapshots/``: background maintenance.
 - ``rpc.py``, ``methods.py``, ``router.py``: peer RPC and leader routing.

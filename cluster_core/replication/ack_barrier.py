@@ -7,6 +7,8 @@ contain W2 without W1 (*causal reverse*). So from the moment a server raises its
 until the reader reports that all have, it *holds* each response that depends on a timestamp above
 T.
 
+Each database has its own barrier (``scope.py``), since no snapshot spans two.
+
 Only responses are held; proposals, replication and apply continue. The barrier covers a leader's
 proposal outcomes (``Replica.written``), its refusals and idempotent replays (``confirm``), and its
 ReadIndex responses (``coordinator/read/read_index.py``). Every strong response is one of these or a
@@ -36,7 +38,7 @@ Reader = tuple[NodeId, int]
 
 
 class AckBarrier:
-    """The active holds of one server, and the responses that wait for them."""
+    """The active holds of one database on one server, and the responses that wait for them."""
 
     def __init__(self, clock: HybridClock) -> None:
         self.lowest: Timestamp = TIMESTAMP_MAX

@@ -31,7 +31,7 @@ coalesced heartbeats. If step 2 finishes later, it notifies the partition's repl
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -241,6 +241,12 @@ class ClosedTimestamps:
             pending.append(point)
         if self._waiting:
             self._wake()
+
+    def forget(self, groups: Iterable[GroupId]) -> None:
+        """Drop the points of a dropped database, whose indexes mean nothing in a later log."""
+        for group in groups:
+            self._applied.pop(group, None)
+            self._pending.pop(group, None)
 
     def _wake(self) -> None:
         waiting, self._waiting = self._waiting, []

@@ -1,11 +1,13 @@
-"""Leader confirmation: the ReadIndex quorum check (dissertation §6.4) for all groups at once.
+"""Leader confirmation: the ReadIndex quorum check (dissertation §6.4) for a database's groups.
 
 The reader counts the quorum, and queries each server once. In one event-loop turn, a server reports
-its *replica table*: its replicas, their terms, and the configuration of each one that leads and may
-evaluate writes. If the reader has the current table, only its version is sent. A group's leader L
-of term t is *confirmed* when L has responded, and so has a quorum of L's configuration, each in a
-term of at most t. Replicas are counted, not servers, so a server whose replica was removed does not
-count. Querying extra servers, or choosing them by stale placement, is therefore harmless.
+the database's rows of its replica table (``replica_tables.py``), or only their version if the
+reader has them. Other databases affect neither that version nor the cost.
+
+A group's leader L of term t is *confirmed* when L has responded, and so has a quorum of L's
+configuration, each in a term of at most t. Replicas are counted, not servers, so a server whose
+replica was removed does not count. Querying extra servers, or choosing them by stale placement, is
+therefore harmless.
 
 Terms only grow, so no quorum had reached a later term when the reader asked, and no successor of L
 had acknowledged anything. What L has applied when it responds thus includes every write
@@ -14,28 +16,19 @@ acknowledged before the request. The argument does not depend on clocks.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
-from cluster_core.raft.quorum import Configuration, VoteResult
-from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.host import ReplicationHost
+from cluster_core.raft.quorum import VoteResult
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.replica_tables import Here, ReplicaTables, still_led
+from cluster_core.replication.router import Router
 
-__all__ = ["ConfirmedLeaders", "Here", "Leader"]
+__all__ = ["ConfirmedLeaders", "Leader"]
 
 VERDICTS_MAX: Final = 256
 """The size of the verdict cache, which has one entry per set of responding servers."""
-
-
-class Here(NamedTuple):
-    """A row of the replica table. ``leads`` is the configuration if the replica is the leader."""
-
-    group: GroupId
-    replica: ReplicaId
-    term: int
-    leads: Configuration | None
 
 
 class Leader(NamedTuple):
@@ -45,75 +38,47 @@ class Leader(NamedTuple):
     place: int
 
 
-_Seen = tuple[Replica, int, Evaluation | None, Configuration | None]
-
-
-def _see(replica: Replica | None) -> _Seen | None:
-    if replica is None:
-        return None
-    raft = replica.raft
-    # A deposed leader already has the new term, but keeps its evaluation until the next flush.
-    if replica.evaluation is not None and raft.is_leader:
-        return replica, raft.term, replica.evaluation, raft.configuration
-    return replica, raft.term, None, None
-
-
 class ConfirmedLeaders:
-    """This server's replica table, the tables of its peers, and the leaders that they confirm.
+    """Each server's replica table for the database of ``router``, and the leaders they confirm.
 
-    A verdict depends only on the responders' table versions, so it is cached. ``first_version``
-    must exceed all versions from before a restart. ``on_table(node, groups)`` receives the groups
-    that a peer leads, whenever they may have changed.
+    A verdict depends only on the responders' table versions, so it is cached.
     """
 
-    def __init__(
-        self,
-        host: ReplicationHost,
-        first_version: int,
-        on_table: Callable[[NodeId, list[GroupId]], None],
-    ) -> None:
-        self.version = first_version
+    def __init__(self, router: Router, tables: ReplicaTables) -> None:
+        self.version = 0
         self.table: list[Here] = []
         self.led: list[Replica] = []
         """The replicas that lead a partition, in the order of the table."""
-        self._on_table = on_table
-        self._host = host
-        self._seen: dict[GroupId, _Seen] = {}
+        self._router = router
+        self._tables = tables
+        groups = router.partitions.groups
+        # Servers before cluster version 9 take the table of their only database from heartbeats
+        # too. While no other database exists, both must have the same rows and version.
+        self._groups = groups if router.partitions.first else range(META_GROUP, groups.stop)
+        self._looked: int | None = None
+        """The version of the server's whole table at the last :meth:`look`."""
         self._known: dict[NodeId, tuple[int, list[Here]]] = {}
         """The latest version and table of each server."""
-        self._at: dict[NodeId, dict[GroupId, Here]] = {}
-        """The peers' tables, indexed by group."""
-        self._led_at: dict[NodeId, list[Here]] = {}
         self._verdicts: dict[tuple[tuple[NodeId, int], ...], Mapping[GroupId, Leader]] = {}
 
     def look(self) -> int:
-        """The local table version. It grows when a replica, term or led configuration changes.
-
-        A follower's configuration is ignored: during replica moves, each follower sees a change at
-        a different time, and each would abort all snapshot reads in progress.
-
-        This runs several times per read round, so it examines only groups with recent activity.
-        """
-        for group in self._host.take_changed_groups():
-            if _see(self._host.replicas.get(group)) != self._seen.get(group):
-                self._renew()
-                break
+        """The local table version. It grows when one of the database's rows changes."""
+        if (looked := self._tables.look()) != self._looked:
+            self._looked = looked
+            if (version := self._tables.version_of(self._groups)) != self.version:
+                self._renew(version)
         return self.version
 
-    def _renew(self) -> None:
-        seen = [one for one in map(_see, self._host.replicas.values()) if one is not None]
-        self._seen = {one[0].group: one for one in seen}
-        self.version += 1
+    def _renew(self, version: int) -> None:
+        own, replicas = self._tables.own, self._router.replicas
+        self.version = version
+        self.table = [own[group] for group in self._groups if group in own]
         self.led = [
-            replica
-            for replica, _, evaluation, _ in seen
-            if evaluation is not None and replica.group != META_GROUP
+            replicas[here.group]
+            for here in self.table
+            if here.leads is not None and here.group in replicas
         ]
-        self.table = [
-            Here(replica.group, replica.id, term, None if evaluation is None else configuration)
-            for replica, term, evaluation, configuration in seen
-        ]
-        self._known[self._host.node_id] = (self.version, self.table)
+        self._known[self._router.node_id] = (version, self.table)
 
     def table_of(self, version: int, known: int) -> list[Here] | None:
         """The table of ``version``, for a reader that has version ``known``.
@@ -130,35 +95,12 @@ class ConfirmedLeaders:
         """Record the table that ``node`` sent, if any."""
         if table is not None:
             self._known[node] = (version, table)
-            self._at[node] = {here.group: here for here in table}
-            led = self._led_at[node] = [here for here in table if here.leads is not None]
-            self._on_table(node, [here.group for here in led if self._is_newest(here)])
-
-    def _is_newest(self, here: Here) -> bool:
-        """True if no leader of a later term than ``here`` is known for its group."""
-        others = (table.get(here.group) for table in self._at.values())
-        return all(
-            other is None or other.leads is None or other.term <= here.term for other in others
-        )
-
-    def at(self, node: NodeId, group: GroupId) -> Here | None:
-        """The replica of ``group`` on a peer, as last reported."""
-        table = self._at.get(node)
-        return None if table is None else table.get(group)
-
-    def replicas_at(self, node: NodeId) -> Iterable[Here]:
-        """All replicas on a peer, as last reported."""
-        return self._at.get(node, {}).values()
-
-    def leaders_at(self, node: NodeId) -> Iterable[Here]:
-        """The replicas on a peer that lead, as last reported."""
-        return self._led_at.get(node, ())
+            others = [other for _, other in self._known.values()]
+            self._router.learn_led_partitions(node, still_led(table, others))
 
     def forget(self, node: NodeId) -> None:
         """Drop the table of a disconnected peer, which may restart before its next message."""
         self._known.pop(node, None)
-        self._at.pop(node, None)
-        self._led_at.pop(node, None)
         self._verdicts.clear()
 
     def confirmed(self, versions: Mapping[NodeId, int]) -> Mapping[GroupId, Leader]:

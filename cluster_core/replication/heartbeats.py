@@ -3,7 +3,7 @@
 Most groups are idle most of the time, and their heartbeats only confirm the leader. With 64 groups
 that would be hundreds of messages per tick. So a quiescent group sends none
 (``raft/leadership.py``). Instead each server sends its peers a *beat* with its replica table
-(``confirmed_leaders.py``): in full once, and then only its version.
+(``replica_tables.py``): in full once, and then only its version.
 
 - A follower does not campaign while beats show that its leader still leads.
 - A leader passes CheckQuorum while beats show that its followers are in its term and have heard
@@ -36,9 +36,9 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.common.versions import LEVELS_IN_BEATS
 from cluster_core.errors import ClockCeiling
 from cluster_core.replication.closed_timestamps import Announcement, ClosedTimestamps
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.host import Heard, ReplicationHost
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.replica_tables import Here, ReplicaTables
 from cluster_core.replication.rpc import PeerRpc
 
 __all__ = ["CoalescedHeartbeats"]
@@ -84,7 +84,7 @@ class CoalescedHeartbeats:
         host: ReplicationHost,
         rpc: PeerRpc,
         clock: HybridClock,
-        leaders: ConfirmedLeaders,
+        tables: ReplicaTables,
         closed: ClosedTimestamps,
         *,
         cluster_version: Callable[[], int],
@@ -95,7 +95,7 @@ class CoalescedHeartbeats:
         self._host = host
         self._rpc = rpc
         self._clock = clock
-        self._leaders = leaders
+        self._tables = tables
         self._closed = closed
         self._cluster_version = cluster_version
         self._sends_levels = False
@@ -110,7 +110,8 @@ class CoalescedHeartbeats:
         """The cached result of :meth:`_recent_clocks`, or None."""
         self._steady: dict[NodeId, int] = {}
         """The recently heard peers and their table versions, as of the last tick. Quiescent
-        replicas rely on this, and wake when it changes.
+        replicas rely on this. All wake when the peers change, and each when a row of its group
+        does.
         """
         self._near: dict[NodeId, tuple[int, int, bool]] = {}
         """The cached result of :meth:`_is_near`, with the two table versions that it is for."""
@@ -119,7 +120,8 @@ class CoalescedHeartbeats:
         host.on_tick = self._tick
 
     def on_peer_down(self, peer: NodeId) -> None:
-        """Forget the last beat of ``peer``."""
+        """Forget the table and the last beat of ``peer``."""
+        self._tables.forget(peer)
         self._last_beats.pop(peer, None)
         self._sent.pop(peer, None)
         self._cached_clocks = None
@@ -136,7 +138,7 @@ class CoalescedHeartbeats:
             if node not in peers:
                 absent.append(other)
             elif node in self._steady:
-                here = self._leaders.at(node, replica.group)
+                here = self._tables.at(node, replica.group)
                 if here is not None and (here.replica, here.term) == (other, term):
                     following.append(other)
         return following, absent, self._sends_levels
@@ -147,7 +149,7 @@ class CoalescedHeartbeats:
             self._cached_clocks = {
                 peer: last.clock
                 for peer, last in self._last_beats.items()
-                if last.version == self._leaders.known_version(peer)
+                if last.version == self._tables.known_version(peer)
                 and self._number - last.heard <= 2 * self._ticks_to(peer) + 2
             }
         return self._cached_clocks
@@ -160,7 +162,7 @@ class CoalescedHeartbeats:
         clocks = {replica.id: self._promised}
         lately, term = self._recent_clocks(), replica.raft.term
         for other, node in replica.members.items():
-            here = self._leaders.at(node, replica.group) if node in lately else None
+            here = self._tables.at(node, replica.group) if node in lately else None
             if here is not None and here.replica == other and here.term <= term:
                 clocks[other] = lately[node]
         return replica.raft.configuration.committed(lambda voter: clocks.get(voter, 0)) or None
@@ -187,7 +189,7 @@ class CoalescedHeartbeats:
         self._number += 1
         self._cached_clocks = None
         self._asked(self._number)
-        version, closed = self._leaders.look(), self._closed.of_led()
+        version, closed = self._tables.look(), self._closed.of_led()
         levels = self._levels()
         for peer in sorted(self._rpc.peers):
             if self._number - self._sent.get(peer, 0) >= self._ticks_to(peer):
@@ -202,11 +204,14 @@ class CoalescedHeartbeats:
         return {group: replica.raft.level for group, replica in replicas if replica.evaluation}
 
     def _check_peers(self) -> None:
-        known_version = self._leaders.known_version
+        known_version = self._tables.known_version
         steady = {peer: known_version(peer) for peer in self._recent_clocks()}
-        if steady != self._steady:
-            self._steady = steady
+        changed = self._tables.take_changed_at_peers()
+        if steady.keys() != self._steady.keys():
             self._host.wake_all()
+        elif changed:
+            self._host.wake(changed)
+        self._steady = steady
 
     def _send_beat(
         self,
@@ -225,9 +230,9 @@ class CoalescedHeartbeats:
             heard,
             self._clock.latest,
             version,
-            self._leaders.known_version(peer),
+            self._tables.known_version(peer),
             closed,
-            self._leaders.table_of(version, known),
+            self._tables.table_unless(known),
             levels,
         )
         self._rpc.tell(peer, "beat", _encode(beat))
@@ -238,15 +243,15 @@ class CoalescedHeartbeats:
 
     def _is_near(self, peer: NodeId) -> bool:
         """True if either server votes in a group that the other leads, or if that is unknown."""
-        versions = self._leaders.version, self._leaders.known_version(peer)
+        versions = self._tables.version, self._tables.known_version(peer)
         known = self._near.get(peer)
         if known is None or known[:2] != versions:
             known = self._near[peer] = *versions, not versions[1] or self._share_votes(peer)
         return known[2]
 
     def _share_votes(self, peer: NodeId) -> bool:
-        ours = {here.group: here for here in self._leaders.table}
-        pairs = ((ours.get(theirs.group), theirs) for theirs in self._leaders.replicas_at(peer))
+        ours = self._tables.own
+        pairs = ((ours.get(theirs.group), theirs) for theirs in self._tables.replicas_at(peer))
         return any(
             one is not None and (_is_led_by(one, other) or _is_led_by(other, one))
             for one, other in pairs
@@ -258,17 +263,17 @@ class CoalescedHeartbeats:
         if peer not in self._rpc.peers:
             return  # drop the remains of a broken stream, as for Raft messages
         beat = _decode(body)
-        self._leaders.learn(peer, beat.version, beat.table)
+        self._tables.learn(peer, beat.version, beat.table)
         self._last_beats[peer] = beat
         self._cached_clocks = None
-        if beat.version == self._leaders.known_version(peer):
+        if beat.version == self._tables.known_version(peer):
             self._hear_leaders(peer, beat.levels)
         self._closed.hear(beat.closed)
         self._heard(peer, beat.heard, beat.clock)
 
     def _hear_leaders(self, peer: NodeId, levels: dict[GroupId, int]) -> None:
-        is_steady = self._steady.get(peer) == self._leaders.known_version(peer)
-        for here in self._leaders.leaders_at(peer):
+        is_steady = self._steady.get(peer) == self._tables.known_version(peer)
+        for here in self._tables.leaders_at(peer):
             replica, level = self._host.find(here.group), levels.get(here.group, 0)
             if replica is None or (replica.sleeps and level in (0, replica.raft.level)):
                 continue

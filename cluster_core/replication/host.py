@@ -21,7 +21,7 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cache, cached_property, partial
 from itertools import chain
 from statistics import median
@@ -33,6 +33,7 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import Durations
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import RAFT, Batch, Engine, Random
 from cluster_core.common.supervision import is_crash, spawn
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
@@ -50,6 +51,7 @@ from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.commit_notices import CommitNotices
 from cluster_core.replication.failover import Failover
 from cluster_core.replication.replica import Replica, Room
+from cluster_core.replication.scope import Scope
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 from cluster_core.storage.cache import RecordCache
@@ -143,7 +145,7 @@ class ReplicationHost:
         self.joining: dict[GroupId, Replica] = {}
         """Replicas that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
-        self.holds = AckBarrier(clock)
+        self._scopes: dict[GroupId, Scope] = {}
         self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max, memory)
         self.storage_error: KotobaError | None = None
         self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), (), False)
@@ -208,6 +210,7 @@ class ReplicationHost:
         before: Replica | None = None,
     ) -> Replica:
         self.record_cache.begin(group)
+        scope = self._scopes.get(group)  # without one, the group is in no snapshot round
         replica = Replica(
             group=group,
             replica=own,
@@ -218,7 +221,7 @@ class ReplicationHost:
             config=self._config.raft,
             random=self._random,
             mark=self.mark,
-            holds=self.holds,
+            holds=AckBarrier(self._clock) if scope is None else scope.holds,
             record_cache=self.record_cache,
             before=before,
         )
@@ -233,14 +236,21 @@ class ReplicationHost:
     def _note_joined(self, replica: Replica) -> None:
         if replica.has_joined:
             self.replicas[replica.group] = self.joining.pop(replica.group)
+            if scope := self._scopes.get(replica.group):
+                scope.replicas[replica.group] = replica
             self._changed_groups.add(replica.group)
+
+    def _stop_serving(self, group: GroupId) -> None:
+        self.replicas.pop(group, None)
+        self.joining.pop(group, None)
+        if scope := self._scopes.get(group):
+            scope.replicas.pop(group, None)
 
     def remove(self, replica: Replica) -> None:
         """Drop a replica that left its group. The caller deletes its keys in this turn."""
         assert not replica.is_leader
         assert self.find(replica.group) is replica
-        self.replicas.pop(replica.group, None)
-        self.joining.pop(replica.group, None)
+        self._stop_serving(replica.group)
         self._withdrawn.pop(replica.group, None)
         self._retire(replica)
         replica.members = {}  # so that it sends no more messages
@@ -256,13 +266,38 @@ class ReplicationHost:
         replica.dirty = True
         self._dirty = [other for other in self._dirty if other is not replica]
 
+    # Databases.
+
+    def scope(self, partitions: Partitions) -> Scope:
+        """The scope of a database. It is created on first use, and lasts until it is ended."""
+        scope = self._scopes.get(partitions.groups[0])
+        if scope is not None and scope.partitions == partitions:
+            return scope
+        scope = Scope(partitions, self._clock)
+        for group in partitions.groups:
+            if (dropped := self._scopes.get(group)) is not None:
+                self.end_scope(dropped.partitions)
+            self._scopes[group] = scope
+            if (replica := self.find(group)) is not None:
+                replica.holds = scope.holds
+            if group in self.replicas:
+                scope.replicas[group] = self.replicas[group]
+        return scope
+
+    def end_scope(self, partitions: Partitions) -> None:
+        """Empty the scope of a dropped database for good, since its groups may be reused."""
+        scope = self._scopes.get(partitions.groups[0])
+        if scope is not None and scope.partitions == partitions:
+            scope.replicas.clear()
+            for group in partitions.groups:
+                del self._scopes[group]
+
     # Replacing a replica by a snapshot.
 
     def withdraw(self, replica: Replica) -> None:
         """Stop serving from ``replica``. Its Raft runs until :meth:`renew` or :meth:`discard`."""
         assert self.find(replica.group) is replica
-        self.replicas.pop(replica.group, None)
-        self.joining.pop(replica.group, None)
+        self._stop_serving(replica.group)
         self._withdrawn[replica.group] = replica
         self._close(replica, NoLeader("this replica is being replaced by a snapshot; ask again"))
 
@@ -353,6 +388,13 @@ class ReplicationHost:
         now = asyncio.get_running_loop().time()
         for replica in self._all():
             if replica.sleeps:
+                replica.wake(now)
+
+    def wake(self, groups: Iterable[GroupId]) -> None:
+        """Like :meth:`wake_all`, for the replicas of ``groups``."""
+        now = asyncio.get_running_loop().time()
+        for replica in map(self.find, groups):
+            if replica is not None and replica.sleeps:
                 replica.wake(now)
 
     def flush_soon(self) -> None:
@@ -719,6 +761,8 @@ class ReplicationHost:
             if replica.is_leader:
                 replica.raft.step_down()
             self._close(replica, kind(f"the disk of {self.node_id} failed: {error.detail}"))
+        for scope in self._scopes.values():
+            scope.replicas.clear()
         self.replicas.clear()
         self.joining.clear()
         self._withdrawn.clear()

@@ -23,7 +23,8 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here, Leader
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
+from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import read_answer
 

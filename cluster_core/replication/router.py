@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
+from itertools import chain
+from operator import attrgetter
 from typing import Any, Final
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of, title_of
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of, title_of
 from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
@@ -27,6 +29,9 @@ RECONNECT_S = 0.5
 
 CONNECT_S = 5.0
 """The same for peers that have not connected since this server started."""
+
+_KEPT_SINCE: Final = attrgetter("horizon", "mode.begins")
+"""The terms of ``Replica.kept_since``, which would take a call for each replica."""
 
 _LEADER_OF: Final = Method("leader_of", Codec.unsigned(2), TEXT)
 
@@ -50,6 +55,10 @@ class Router:
         self.rpc = rpc
         self.tables = tables
         self.partitions: Final = partitions
+        scope = host.scope(partitions)
+        self.replicas: Final = scope.replicas
+        """The local replicas of :attr:`partitions` that may serve requests, in no order."""
+        self.holds: Final = scope.holds
         self.cluster_version = cluster_version
         """Returns the newest protocol that every member supports (``common/versions.py``)."""
         self._hints: dict[GroupId, NodeId] = {}
@@ -169,6 +178,24 @@ class Router:
         self._hints.update(dict.fromkeys(groups, node))
         self.claims = {group: other for group, other in self.claims.items() if other != node}
         self.claims.update(dict.fromkeys(groups, node))
+
+    def learn_led_partitions(self, node: NodeId, groups: list[GroupId]) -> None:
+        """Record that, of :attr:`partitions`, ``node`` leads exactly those in ``groups``."""
+        led = set(groups)
+        for group in self.partitions.groups:
+            if group in led:
+                self._hints[group] = node
+            elif self._hints.get(group) == node:
+                del self._hints[group]
+
+    def kept_since(self) -> Timestamp:
+        """The oldest timestamp that all local replicas can read.
+
+        The meta group counts too, as an estimate for partitions that have no replica here.
+        """
+        meta = self.host.replicas.get(META_GROUP)
+        bounds: Iterable[Timestamp] = chain.from_iterable(map(_KEPT_SINCE, self.replicas.values()))
+        return max([0 if meta is None else meta.kept_since, *bounds])
 
     def may_try_again(self, deadline: float) -> bool:
         """True if there is time for another attempt and this server is not stopping."""

@@ -7,6 +7,7 @@ from typing import Protocol
 
 import msgspec
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import EntityId, Name, NodeId, Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition
@@ -43,7 +44,7 @@ class QueryHost(Protocol):
     def node_id(self) -> NodeId: ...
 
     @property
-    def partition_count(self) -> int: ...
+    def partitions(self) -> Partitions: ...
 
     @property
     def engine(self) -> Engine: ...

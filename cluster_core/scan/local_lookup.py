@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.types import Digest, EntityId, GroupId, group_of, partitions_of
+from cluster_core.common.types import Digest, EntityId, GroupId, group_of
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.graph.indexes.definitions import IndexState, decode_definition
 from cluster_core.graph.indexes.unique import DROPPED, index_of, lock_of
@@ -142,7 +142,7 @@ def _read_owners(found: list[Digest], work: TaskContext) -> list[Stored]:
 
     This never yields, so one check of the replicas covers the reads.
     """
-    homes = partitions_of(found, work.host.partition_count)
+    homes = work.host.partitions.of_each(found)
     if unready := {
         *work.host.unsettled(homes, work.point),
         *set(homes).difference(work.point.applied),

@@ -82,7 +82,9 @@ async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBui
         last = _position(page[-1].entity, gather) if page else b""
         if not cut and horizon is not None and not query.order_by:
             last = horizon
-        answer.cursor = encode_cursor(query, gather.point.timestamp, last)
+        answer.cursor = encode_cursor(
+            query, gather.point.timestamp, _shifted(last, -gather.host.partitions.first)
+        )
         if len(page) < query.limit:
             answer.bound = bound or "bytes"
     return answer
@@ -116,6 +118,13 @@ def _position(entity: Entity, gather: ScatterGather) -> bytes:
     return scan_position(home, entity.digest)
 
 
+def _shifted(position: bytes, partitions: int) -> bytes:
+    """Add ``partitions`` to the partition of ``position``. In a cursor, it is relative."""
+    if len(position) < 2:
+        return position
+    return min(int.from_bytes(position[:2]) + partitions, 0xFFFF).to_bytes(2) + position[2:]
+
+
 def _ordered(key: bytes, position: bytes) -> bytes:
     """Return an entity's sort position, with ties broken by id."""
     return key + position[2:] + position[:2]
@@ -128,10 +137,13 @@ async def _begin(query: FindNodes | FindEdges, gather: ScatterGather) -> bytes:
     recomputed from the snapshot.
     """
     position = position_of(query, gather.point.timestamp)
-    if position is None or not query.order_by:
-        return position or b""
+    if position is None:
+        return b""
+    position = _shifted(position, gather.host.partitions.first)
+    if not query.order_by:
+        return position
     partition, entity_id = int.from_bytes(position[:2], "big"), position[2:]
-    if len(entity_id) != ID_BYTES or partition >= gather.host.partition_count:
+    if len(entity_id) != ID_BYTES or partition not in gather.host.partitions:
         why = "not a cursor of this database"
         raise InvalidRequest(f"cursor: {why}", errors=[{"where": "cursor", "why": why}])
     (stored,) = await gather.records([entity_id], partitions=[partition])

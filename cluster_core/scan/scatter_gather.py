@@ -17,7 +17,7 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import SMALL_BYTES, MemoryBudget, Reservation
 from cluster_core.common.time_slice import TimeSlice, in_chunks
-from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of, partitions_of
+from cluster_core.common.types import Digest, EntityId, Name, NodeId
 from cluster_core.errors import InternalError
 from cluster_core.graph.indexes.unique import UniqueKey, lock_of
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
@@ -174,10 +174,10 @@ class ScatterGather:
 
     def home(self, name: Name) -> int:
         """Return the partition of the vertex ``name``."""
-        return partition_of(name, self.host.partition_count)
+        return self.host.partitions.of(name)
 
     def homes(self, names: Iterable[Name]) -> list[int]:
-        return partitions_of(names, self.host.partition_count)
+        return self.host.partitions.of_each(names)
 
     def by_node(self, partitions: Sequence[int]) -> dict[NodeId, list[int]]:
         """Group ``partitions`` by the server that serves them."""
@@ -210,7 +210,7 @@ class ScatterGather:
         return servers.pop() if len(servers) == 1 else None
 
     def every_partition(self) -> dict[NodeId, list[int]]:
-        return self.by_node(range(self.host.partition_count))
+        return self.by_node(list(self.host.partitions))
 
     def node_of(self, partition: int) -> NodeId:
         return self._serving.get(partition) or self._choose((partition,))[partition]

@@ -47,6 +47,7 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.replica_tables import ReplicaTables
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import ScatterGather
@@ -96,7 +97,7 @@ class Shared(Protocol):
     member_directory: MemberDirectory
     closed: ClosedTimestamps
     staleness_bound: StalenessBound
-    leaders: ConfirmedLeaders
+    replica_tables: ReplicaTables
     divergences: Divergences
     api_keys: ApiKeys
     comparison: ConsistencyChecker
@@ -115,6 +116,7 @@ class Database:
         self.partitions = router.partitions
         self.meta = meta
         self.mode = meta.mode
+        self.leaders = ConfirmedLeaders(router, server.replica_tables)
 
         transactions, delivery = self._wire_transactions()
         owners = self._wire_indexes(transactions)
@@ -128,7 +130,7 @@ class Database:
         clock, config = self.clock, self.config
         count = self.partitions.count
         self.participant = Participant(self.router, clock, config)
-        self.validation = ValidationRounds(self.router, self._server.leaders, clock, config.limits)
+        self.validation = ValidationRounds(self.router, self.leaders, clock, config.limits)
         self.advisory_locks = AdvisoryLocks(self.router)
         deletion = EdgeDeletion(self.router, self.engine, clock, config, count)
         self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
@@ -196,15 +198,13 @@ class Database:
     def _wire_reads(self) -> None:
         """Create the read path."""
         clock, config = self.clock, self.config
-        count = self.partitions.count
-        self.follower_reads = FollowerReads(self._server.host, self._server.closed, count)
+        self.follower_reads = FollowerReads(self.router, self._server.closed)
         self.reads = Reads(
             self.router,
-            self._server.leaders,
+            self.leaders,
             self.engine,
             clock,
             config,
-            count,
             self.indexes.scannable_on,
             self._server.wall.steady_s,
             self._server.closed,
@@ -261,6 +261,7 @@ class Database:
             self.config,
             self._server.bus,
             self._require_kept,
+            self.mode,
         )
 
     def _wire_restores(self) -> None:
@@ -302,7 +303,7 @@ class Database:
             ColumnCache(
                 self._versions,
                 self.queries,
-                self._server.host,
+                self.router,
                 History(self._history_epoch, lambda: self._server.comparison.quarantine_changes),
                 SavedGenerations(
                     self._server.column_folder, self._history_owner, self.clock.first_ceiling
@@ -341,7 +342,7 @@ class Database:
             VersionFeed(
                 self._versions,
                 self.queries,
-                self._server.host,
+                self.router,
                 self._history_epoch,
                 lambda: self._server.comparison.quarantine_changes,
                 self._server.divergences.count,

@@ -140,7 +140,6 @@ class Server(Subsystems):
         self.host.on_peer_down(peer)
         self.rpc.on_peer_down(peer)
         self.router.on_peer_down(peer)
-        self.leaders.forget(peer)
         self.heartbeats.on_peer_down(peer)
         self.default.on_peer_down(peer)
         self.storage.on_peer_down(peer)

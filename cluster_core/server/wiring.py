@@ -50,12 +50,12 @@ from cluster_core.jobs.standby.standby import Standby
 from cluster_core.raft.messages import Message
 from cluster_core.replication.clock_skew import ClockSkewMonitor, VerifiedWallClock
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.replication.heartbeats import CoalescedHeartbeats
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.mvcc_gc import MvccGarbageCollector
 from cluster_core.replication.relay import Relay
+from cluster_core.replication.replica_tables import ReplicaTables
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
@@ -224,12 +224,12 @@ class Subsystems(ABC):
             lambda: self.member_directory.members.cluster_version,
             Partitions(0, self.initial_cluster.partition_count),
         )
-        self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
+        self.replica_tables = ReplicaTables(self.host, first_number, self.router.learn_led)
         self.heartbeats = CoalescedHeartbeats(
             self.host,
             self.rpc,
             clock,
-            self.leaders,
+            self.replica_tables,
             self.closed,
             cluster_version=self.router.cluster_version,
             first_number=first_number,

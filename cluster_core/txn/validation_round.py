@@ -28,13 +28,14 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import Expiry
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.types import GroupId, NodeId, Timestamp, title_of
+from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, KotobaError, NoLeader, error_from_fields
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.values import encode_message, message_decoder
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here, Leader
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
 from cluster_core.replication.locks import Priority
 from cluster_core.replication.quorum_rounds import QuorumRounds, Round
+from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
 from cluster_core.txn.advisory_locks import EntityKey
 from cluster_core.txn.read_validation import conflicting_writer, validate_read_set
@@ -114,7 +115,7 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
         checks: dict[NodeId, _Check] = {}
         for group, read_set in read_sets:
             if (node := self._router.ready_leader(group)) is None:
-                raise NoLeader(f"no leader is known for {title_of(group)}")
+                raise NoLeader(f"no leader is known for {self._router.partitions.title_of(group)}")
             if (check := checks.get(node)) is None:
                 check = checks[node] = _Check([], commit, priority, owner, [])
             if check.read_sets and check.read_sets[-1][1] == read_set:
@@ -187,7 +188,8 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
             if (leader := confirmed.get(group)) is None:
                 return
             if leader.node != node:
-                validation.passed.set_exception(NoLeader(f"{title_of(group)} has a new leader"))
+                title = self._router.partitions.title_of(group)
+                validation.passed.set_exception(NoLeader(f"{title} has a new leader"))
                 return
         validation.passed.set_result(None)
 
@@ -235,7 +237,7 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
     def _validate(
         self, groups: list[GroupId], read_set: ReadSet, check: _Check, walked: Iterator[int] | None
     ) -> None:
-        if not check.commit and self._host.holds.lowest < read_set.since:
+        if not check.commit and self._router.holds.lowest < read_set.since:
             raise Conflict("a snapshot read holds back what was read")
         for group in groups:
             _, evaluation = self._router.leading(group)

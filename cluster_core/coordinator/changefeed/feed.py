@@ -37,7 +37,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import META_GROUP, EntityId, GroupId, NodeId, Timestamp
+from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
 from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.coordinator.changefeed.versions import Versions
@@ -54,6 +54,7 @@ from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.events import Change, Resolved
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.methods import Method
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 
@@ -165,20 +166,21 @@ class Feed:
         config: ClusterConfig,
         bus: EventBus,
         require_kept: Callable[[Timestamp, str], None],
+        mode: Callable[[], Mode],
     ) -> None:
         self._router = router
         self._closed = closed
-        self._sources = Sources(router, closed)
+        self._sources = Sources(router, closed, mode)
         self._engine = engine
         self._clock = clock
         self._offset_ms_max = config.replication.clock_offset_ms_max
         self._bus = bus
         self._require_kept = require_kept
-        self._groups = sorted(group for group in router.tables if group != META_GROUP)
+        self._groups = router.partitions.groups
         self._limit = max(16, UNIT_CHANGES // len(self._groups))
         self._publish_max = config.limits.event_queue_max // 2
         quarter = config.limits.event_queue_bytes_max // 4
-        self._versions = Versions(self._sources, router.rpc, engine, quarter)
+        self._versions = Versions(self._sources, router, engine, quarter)
         self._told_at = 0.0
         """The time at which the last Resolved was published."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -306,7 +308,7 @@ class Feed:
             while subscription.open:
                 read = partial(self._read_piece, group, timestamp, after)
                 piece = await _retry_while_open(subscription, read)
-                await self._give(subscription, [_change(*one) for one in piece])
+                await self._give(subscription, [self._change(*one) for one in piece])
                 if len(piece) < SLICE_CHANGES:
                     break
                 after = piece[-1][2]
@@ -357,10 +359,26 @@ class Feed:
         stored = merge(*(portion.changes for portion in portions))
         complete = takewhile(lambda one: one[0] <= reached, stored)
         changes: list[Change] = []
-        while some := [_change(*one) for one in islice(complete, SLICE_CHANGES)]:
+        while some := [self._change(*one) for one in islice(complete, SLICE_CHANGES)]:
             changes += some
             await asyncio.sleep(0)
         return changes, reached
+
+    def _change(
+        self, timestamp: Timestamp, group: GroupId, entity: EntityId, description: bytes
+    ) -> Change:
+        stored = decode_change(entity, description)
+        is_edge = stored.op.endswith("edge")
+        return Change(
+            op=stored.op,
+            cid=cid_text(stored.entity),
+            version=None if stored.version is None else cid_text(stored.version),
+            partition=group - self._groups.start,
+            timestamp=timestamp,
+            label=stored.labels[0] if is_edge else None,
+            labels=() if is_edge else stored.labels,
+            lost_labels=tuple(label for label in stored.before if label not in stored.labels),
+        )
 
     async def _read_here(
         self, groups: Mapping[GroupId, int], after: Timestamp, upto: Timestamp, limit: int
@@ -431,18 +449,3 @@ async def _retry_while_open(subscription: Subscription, read: Callable[[], Await
                 raise
             log.debug("a subscriber waits: %s", error.detail)
             await asyncio.sleep(RETRY_S)
-
-
-def _change(timestamp: Timestamp, group: GroupId, entity: EntityId, description: bytes) -> Change:
-    stored = decode_change(entity, description)
-    is_edge = stored.op.endswith("edge")
-    return Change(
-        op=stored.op,
-        cid=cid_text(stored.entity),
-        version=None if stored.version is None else cid_text(stored.version),
-        partition=group - 1,
-        timestamp=timestamp,
-        label=stored.labels[0] if is_edge else None,
-        labels=() if is_edge else stored.labels,
-        lost_labels=tuple(label for label in stored.before if label not in stored.labels),
-    )

@@ -7,6 +7,7 @@ nothing is published meanwhile.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final
 
 from cluster_core.common.deadlines import within
@@ -15,6 +16,7 @@ from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import HistoryCollected, HistoryLost, KotobaError, NoLeader
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.methods import Method, RequestT, ResponseT
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 
@@ -26,13 +28,14 @@ REMOTE_TIMEOUT_S: Final = 5.0
 class Sources:
     """Chooses the replica from which the changefeed reads each partition."""
 
-    def __init__(self, router: Router, closed: ClosedTimestamps) -> None:
+    def __init__(self, router: Router, closed: ClosedTimestamps, mode: Callable[[], Mode]) -> None:
+        self._mode = mode
         self._router = router
         self._closed = closed
 
     def is_here(self, group: GroupId, upto: Timestamp) -> bool:
         """True if a local replica has all changes up to ``upto``."""
-        return group in self._router.host.replicas and self._closed.of(group).timestamp >= upto
+        return group in self._router.replicas and self._closed.of(group).timestamp >= upto
 
     def reader_of(self, group: GroupId) -> NodeId:
         """Another server with a replica of the partition, preferably its leader."""
@@ -43,7 +46,7 @@ class Sources:
         for node in self._router.tables[group].nodes:
             if node in peers:
                 return node
-        raise NoLeader(f"no server with partition {group - 1} is reachable")
+        raise NoLeader(f"no server with {self._router.partitions.title_of(group)} is reachable")
 
     def closed_index(self, group: GroupId) -> int:
         """The index that a remote replica must have applied to cover the closed timestamp."""
@@ -51,9 +54,10 @@ class Sources:
 
     def replica(self, group: GroupId) -> Replica:
         """The local replica. Raises NoLeader if there is none."""
-        replica = self._router.host.replicas.get(group)
+        replica = self._router.replicas.get(group)
         if replica is None:
-            raise NoLeader(f"{self._router.node_id} has no replica of partition {group - 1}")
+            title = self._router.partitions.title_of(group)
+            raise NoLeader(f"{self._router.node_id} has no replica of {title}")
         return replica
 
     def require_history(self, replica: Replica, after: Timestamp) -> None:
@@ -66,8 +70,9 @@ class Sources:
 
     @property
     def begins(self) -> Timestamp:
-        """The time at which the cluster opened after a restore, as far as local replicas know."""
-        return max((one.mode.begins for one in self._router.host.replicas.values()), default=0)
+        """The time at which the database opened after a restore, as far as this server knows."""
+        modes = [self._mode(), *(replica.mode for replica in self._router.replicas.values())]
+        return max(mode.begins for mode in modes)
 
     async def wait_for(self, group: GroupId, index: int) -> None:
         """Wait until the local replica has applied ``index``."""

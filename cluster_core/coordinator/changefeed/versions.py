@@ -14,13 +14,13 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, group_of, id_of
+from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.errors import NoLeader
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.events import Change
 from cluster_core.replication.methods import Method
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 
 __all__ = ["Versions"]
@@ -45,18 +45,19 @@ _RECORDS: Final = Method("feed.versions", _VersionsRequest, list[bytes])
 class Versions:
     """Attaches records to changes. A read stops after the record that exceeds ``bytes_max``."""
 
-    def __init__(self, sources: Sources, rpc: PeerRpc, engine: Engine, bytes_max: int) -> None:
+    def __init__(self, sources: Sources, router: Router, engine: Engine, bytes_max: int) -> None:
         self._sources = sources
         self._engine = engine
         self._bytes_max = bytes_max
-        rpc.serve(_RECORDS, self._serve)
+        self._groups = router.partitions.groups
+        router.rpc.serve(_RECORDS, self._serve)
 
     async def add_to(self, changes: Sequence[Change]) -> list[Change]:
         """A non-empty prefix of ``changes`` with their records; all of them if they fit.
 
         Raises HistoryCollected, or NoLeader if a record cannot be read now.
         """
-        names = {_name_of(change): None for change in changes if change.version is not None}
+        names = {self._name_of(change): None for change in changes if change.version is not None}
         here: list[_Name] = []
         elsewhere: dict[NodeId, list[_Name]] = {}
         for name in names:
@@ -78,7 +79,7 @@ class Versions:
             if change.version is None:
                 yield change
                 continue
-            record = records.get(_name_of(change))
+            record = records.get(self._name_of(change))
             if record is None or size > self._bytes_max:
                 return
             size += len(record)
@@ -117,6 +118,5 @@ class Versions:
         self._sources.require_history(replica, timestamp)
         raise NoLeader("a replica was replaced while it was read; ask again")
 
-
-def _name_of(change: Change) -> _Name:
-    return group_of(change.partition), change.timestamp, id_of(parse_cid(change.cid))
+    def _name_of(self, change: Change) -> _Name:
+        return self._groups[change.partition], change.timestamp, id_of(parse_cid(change.cid))

@@ -15,12 +15,12 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.types import Consistency, Digest, Timestamp, group_of, id_of, partition_of
+from cluster_core.common.types import Consistency, Digest, Timestamp, id_of
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.graph.model.entities import Entity
 from cluster_core.graph.model.records import decode_record, is_named
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
-from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 
 __all__ = ["FollowerReads", "Freshness"]
@@ -62,16 +62,11 @@ class Freshness(msgspec.Struct, frozen=True):
 class FollowerReads:
     """Finds closed timestamps at which this server can read without asking a leader."""
 
-    def __init__(
-        self,
-        host: ReplicationHost,
-        closed: ClosedTimestamps,
-        partition_count: int,
-    ) -> None:
-        self._host = host
+    def __init__(self, router: Router, closed: ClosedTimestamps) -> None:
+        self._router = router
         self._closed = closed
-        self._partition_count = partition_count
-        self._groups = [group_of(partition) for partition in range(partition_count)]
+        self._partitions = router.partitions
+        self._groups = router.partitions.groups
         self._point = ReadPoint(0)
         self._laggard = self._groups[0]
         """A group whose closed timestamp was that of ``_point``, the lowest."""
@@ -104,11 +99,13 @@ class FollowerReads:
         if has_advanced or now >= self._reused_until:
             points = list(map(self._closed.of, self._groups))
             lowest = min(points)
-            applied = {partition: point.last_index for partition, point in enumerate(points)}
+            applied = {
+                partition: point.last_index
+                for partition, point in enumerate(points, self._partitions.first)
+            }
             self._point = ReadPoint(lowest.timestamp, applied)
             self._laggard = self._groups[points.index(lowest)]
-            replicas = self._host.replicas.values()
-            self._kept_since = max([replica.kept_since for replica in replicas], default=0)
+            self._kept_since = self._router.kept_since()
             self._reused_until = now + REUSE_S
         return self._point
 
@@ -119,8 +116,8 @@ class FollowerReads:
         writes of undecided intents at or below T. Without intents, it may serve T before T is
         closed.
         """
-        group = group_of(partition_of(digest, self._partition_count))
-        replica = self._host.replicas.get(group)
+        group = self._partitions.group_of(digest)
+        replica = self._router.replicas.get(group)
         if replica is None or replica.failed is not None or replica.mode.name == "restoring":
             return None
         timestamp = self._closed.of(group).timestamp
@@ -130,8 +127,8 @@ class FollowerReads:
 
     def entity(self, digest: Digest, timestamp: Timestamp) -> tuple[Entity, Timestamp] | None:
         """Read an entity at a timestamp that :meth:`time_for` returned in this event-loop turn."""
-        group = group_of(partition_of(digest, self._partition_count))
-        found = self._host.record_cache.record(group, digest, timestamp)
+        group = self._partitions.group_of(digest)
+        found = self._router.host.record_cache.record(group, digest, timestamp)
         if found is None or not is_named(digest, found[1]):
             return None
         return decode_record(id_of(digest), *found), timestamp

@@ -13,12 +13,12 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from cluster_core.common.deadlines import Expiry
-from cluster_core.common.types import Digest, Timestamp, group_of, id_of, partition_of
+from cluster_core.common.types import Digest, Timestamp, id_of
 from cluster_core.coordinator.read.read_index import ReadIndex, ReadIndexBatcher
 from cluster_core.graph.model.entities import Entity
 from cluster_core.graph.model.records import VERTEX, decode_record, is_named, record_kind
-from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router
 
 __all__ = ["PointReads", "ReadCallback", "Stored"]
 
@@ -41,21 +41,16 @@ ReadCallback = Callable[[Stored | None, Timestamp], None]
 class PointReads:
     """Serves the point-read fast path from the local replicas."""
 
-    def __init__(
-        self,
-        host: ReplicationHost,
-        read_indexes: ReadIndexBatcher,
-        expiry: Expiry,
-        partition_count: int,
-    ) -> None:
-        self._host = host
+    def __init__(self, router: Router, read_indexes: ReadIndexBatcher, expiry: Expiry) -> None:
+        self._replicas = router.replicas
+        self._record_cache = router.host.record_cache
         self._read_indexes = read_indexes
         self._expiry = expiry
-        self._partition_count = partition_count
+        self._partitions = router.partitions
 
     def read(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
         """Start a read, or return False without calling ``tell``. Raises Unavailable."""
-        replica = self._host.replicas.get(group_of(partition_of(digest, self._partition_count)))
+        replica = self._replicas.get(self._partitions.group_of(digest))
         if replica is None or replica.intents:
             return False
         read_index = self._expiry.watch(self._read_indexes.of(replica.group), deadline)
@@ -89,7 +84,7 @@ class PointReads:
         if replica.intents or replica.failed is not None or replica.mode.name != "open":
             return None
         try:
-            written, record = self._host.record_cache.record(replica.group, digest) or (0, b"")
+            written, record = self._record_cache.record(replica.group, digest) or (0, b"")
             is_vertex = is_named(digest, record) and record_kind(record) == VERTEX
         except Exception:  # the callback must run; the general path reports the error
             return None

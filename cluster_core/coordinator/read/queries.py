@@ -186,7 +186,7 @@ class Queries:
         pinned = cursor_timestamp(query) if as_of is None else as_of
         known = self._reads.indexes(labels_of(query))
         usable = [one for one in known if pinned is None or one.since <= pinned]
-        return explain(query, usable, self._reads.partition_count)
+        return explain(query, usable, self._reads.partitions.count)
 
     async def lasting(
         self, freshness: Freshness, as_of: Timestamp | None, deadline: float
@@ -271,9 +271,8 @@ class Queries:
 
     def _has_snapshot(self) -> bool:
         """True if a closed snapshot exists or all leaders are known."""
-        partitions = range(self._reads.partition_count)
         return self._follower_reads.newest(0) is not None or all(
-            self._router.leader(group_of(partition)) for partition in partitions
+            map(self._router.leader, self._reads.partitions.groups)
         )
 
     def _complete(self, point: ReadPoint) -> Timestamp:
@@ -283,7 +282,7 @@ class Queries:
         """
         if not point.skip_intents:
             return point.timestamp
-        for partition in range(self._reads.partition_count):
+        for partition in self._reads.partitions:
             leader = self._router.leader(group_of(partition))
             server = self._reads.serving_nodes([partition], point)[partition]
             if server not in (self._reads.node_id, leader):

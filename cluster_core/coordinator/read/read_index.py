@@ -19,9 +19,10 @@ import msgspec
 
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here, Leader
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
 from cluster_core.replication.quorum_rounds import QuorumRounds, Round
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
 
 __all__ = ["ReadIndex", "ReadIndexBatcher"]
@@ -94,7 +95,7 @@ class ReadIndexBatcher(QuorumRounds[_Readers, _Response]):
         """
         leaders = set()
         for group in questions:
-            replica = self._host.replicas.get(group)
+            replica = self._router.replicas.get(group)
             if replica is None or replica.leader is None or not _decides_with_leader(replica):
                 return self._router.electorate(questions)
             leaders.add(replica.leader)
@@ -118,7 +119,7 @@ class ReadIndexBatcher(QuorumRounds[_Readers, _Response]):
             moment = round_.responses[leader.node].moments.get(group)
             if moment is None:
                 continue
-            if group not in self._host.replicas:
+            if group not in self._router.replicas:
                 self._router.learn(group, leader.node)
             for reader in round_.questions.pop(group):
                 if not reader.done():
@@ -138,7 +139,7 @@ class ReadIndexBatcher(QuorumRounds[_Readers, _Response]):
                 answer = msgspec.structs.replace(answer, table=table)
             self._rpc.reply(peer, request_id, _encode(answer))
             for group in answer.moments:
-                replica = self._host.replicas.get(group)
+                replica = self._router.replicas.get(group)
                 if replica is not None:
                     # The reader's replica may be waiting for this commit index.
                     self._host.tell_commit(replica)
@@ -150,7 +151,7 @@ class ReadIndexBatcher(QuorumRounds[_Readers, _Response]):
         led = self._led(groups)
         if all(replica.has_reached_read_floor for replica in led):
             answer = self._answer_of(led)
-            if self._host.holds.lowest >= _newest(answer):
+            if self._router.holds.lowest >= _newest(answer):
                 give(answer)
                 return
         spawn(self._answer_later(groups, give), self._tasks)
@@ -163,12 +164,12 @@ class ReadIndexBatcher(QuorumRounds[_Readers, _Response]):
         answer = self._answer_of(
             [replica for replica in self._led(groups) if replica.has_reached_read_floor]
         )
-        await self._host.holds.passed(_newest(answer))
+        await self._router.holds.passed(_newest(answer))
         give(answer)
 
     def _led(self, groups: list[GroupId]) -> list[Replica]:
         """The replicas of ``groups`` that lead here and may evaluate."""
-        known = [self._host.replicas.get(group) for group in groups]
+        known = [self._router.replicas.get(group) for group in groups]
         return [
             replica
             for replica in known

@@ -27,7 +27,6 @@ from cluster_core.common.types import (
     Timestamp,
     group_of,
     id_of,
-    partition_of,
 )
 from cluster_core.coordinator.read.point_reads import PointReads
 from cluster_core.coordinator.read.read_index import ReadIndexBatcher
@@ -85,7 +84,7 @@ _decode_found = msgspec.msgpack.Decoder(_Found | None).decode
 
 
 class Reads:
-    """Provides read points, and implements the scan layer's ``QueryHost`` for this server."""
+    """Provides read points, and implements the scan layer's ``QueryHost`` for one database."""
 
     def __init__(
         self,
@@ -94,7 +93,6 @@ class Reads:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
         indexes: Callable[[Sequence[str]], Sequence[IndexDefinition]],
         steady_s: Callable[[], float],
         closed: ClosedTimestamps,
@@ -105,7 +103,9 @@ class Reads:
         self.cluster_version = router.cluster_version
         self.indexes = indexes
         self.steady_s = steady_s
-        self.partition_count = partition_count
+        self.partitions = router.partitions
+        self.partition_count = router.partitions.count
+        self._leaders = leaders
         self._router = router
         self._clock = clock
         self._config = config
@@ -113,12 +113,13 @@ class Reads:
         self._expiry = Expiry(_unconfirmed)
         self._blocked: Waiters[int] = Waiters()
         """Reads that wait for a local replica to apply an entry."""
-        self.prompt = PointReads(router.host, self._read_indexes, self._expiry, partition_count)
-        self.rounds = SnapshotRounds(router, leaders, clock, partition_count)
+        self.prompt = PointReads(router, self._read_indexes, self._expiry)
+        self.rounds = SnapshotRounds(router, leaders, clock)
         router.rpc.handle("query", self._serve_query, cancellable=True)
         router.rpc.handle("entity", self._serve_entity, cancellable=True)
 
     def on_peer_down(self, peer: NodeId) -> None:
+        self._leaders.forget(peer)
         self.rounds.on_peer_down(peer)
 
     def look(self) -> None:
@@ -146,7 +147,7 @@ class Reads:
         while True:
             try:
                 moment = await self._expiry.watch(self._read_indexes.of(group), deadline)
-                replica = self._router.host.replicas.get(group)
+                replica = self._router.replicas.get(group)
                 if replica is not None and replica.applied < moment.index:
                     await self._expiry.watch(self._block(replica.reached(moment.index)), deadline)
                 return ReadPoint(moment.timestamp, {partition: moment.index})
@@ -188,11 +189,11 @@ class Reads:
 
     @property
     def has_every_partition(self) -> bool:
-        return len(self._router.host.replicas) > self.partition_count  # with the meta group
+        return len(self._router.replicas) == self.partitions.count
 
     def has_home_of(self, digest: Digest) -> bool:
         """True if this server has a replica of the partition of ``digest``."""
-        return group_of(partition_of(digest, self.partition_count)) in self._router.host.replicas
+        return self.partitions.group_of(digest) in self._router.replicas
 
     async def entity(self, digest: Digest, deadline: float) -> tuple[Entity, Timestamp] | None:
         """A strong read of an entity in the partition of its digest, with the read timestamp.
@@ -200,8 +201,8 @@ class Reads:
         It is forwarded if there is no local replica. Returns None if the entity is not there or
         forwarding failed; the caller then uses the query engine.
         """
-        partition = partition_of(digest, self.partition_count)
-        if group_of(partition) in self._router.host.replicas:
+        partition = self.partitions.of(digest)
+        if group_of(partition) in self._router.replicas:
             found = await self._entity_here(partition, digest, deadline)
         else:
             found = await self._entity_elsewhere(partition, digest, deadline)
@@ -229,13 +230,13 @@ class Reads:
 
     async def _serve_entity(self, peer: NodeId, body: bytes) -> bytes:
         asked = _decode_request(body)
-        partition = partition_of(asked.digest, self.partition_count)
+        partition = self.partitions.of(asked.digest)
         return _encode(await self._entity_here(partition, asked.digest, in_ms(asked.timeout_ms)))
 
     async def _entity_here(self, partition: int, digest: Digest, deadline: float) -> _Found | None:
-        replica = self._router.host.replicas.get(group_of(partition))
+        replica = self._router.replicas.get(group_of(partition))
         if replica is None:
-            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+            raise self._no_replica(partition)
         while True:
             timestamp = (await self.strong(partition, deadline)).timestamp
             if replica.intents:
@@ -266,6 +267,12 @@ class Reads:
                 return None
             return _Found(timestamp, *found)
 
+    def _no_replica(self, partition: int) -> NoLeader:
+        return NoLeader(f"{self.node_id} has no replica of {self._title(partition)}")
+
+    def _title(self, partition: int) -> str:
+        return self.partitions.title_of(group_of(partition))
+
     async def _settle_before(
         self, deadline: float, partition: int, timestamp: Timestamp, *names: Name
     ) -> None:
@@ -295,7 +302,7 @@ class Reads:
         return self._router.node_id
 
     def serving_nodes(self, partitions: Iterable[int], point: ReadPoint) -> dict[int, NodeId]:
-        replicas, here, servers = self._router.host.replicas, self._router.node_id, {}
+        replicas, here, servers = self._router.replicas, self._router.node_id, {}
         for partition in partitions:
             replica = replicas.get(partition + FIRST_PARTITION_GROUP)
             if replica is not None and replica.failed is None:
@@ -303,7 +310,7 @@ class Reads:
             elif partition in point.applied or point.skip_intents:
                 servers[partition] = self._node_with(partition)
             else:
-                raise NoLeader(f"partition {partition} moved away before it was read; ask again")
+                raise NoLeader(f"{self._title(partition)} moved away before it was read; ask again")
         return servers
 
     def _node_with(self, partition: int) -> NodeId:
@@ -327,7 +334,7 @@ class Reads:
         return await run_task_bytes(self, body)
 
     def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
-        replicas, applied = self._router.host.replicas, point.applied
+        replicas, applied = self._router.replicas, point.applied
         return [
             partition
             for partition in partitions
@@ -338,13 +345,13 @@ class Reads:
         ]
 
     async def wait_applied(self, partition: int, index: int) -> None:
-        replica = self._router.host.replicas.get(group_of(partition))
+        replica = self._router.replicas.get(group_of(partition))
         if replica is None:
-            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+            raise self._no_replica(partition)
         await self._block(replica.reached(index))
 
     def require_histories(self, partitions: Iterable[int], timestamp: Timestamp) -> list[object]:
-        replicas = self._router.host.replicas
+        replicas = self._router.replicas
         return [
             replica
             if (replica := replicas.get(partition + FIRST_PARTITION_GROUP)) is not None
@@ -356,15 +363,15 @@ class Reads:
 
     def require_history(self, partition: int, timestamp: Timestamp) -> object:
         """As :meth:`require_histories` for one partition, in any mode."""
-        replica = self._router.host.replicas.get(group_of(partition))
+        replica = self._router.replicas.get(group_of(partition))
         if replica is None:
-            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+            raise self._no_replica(partition)
         replica.require_readable()
         if (
             replica.mode.name == "following"
             and timestamp > self._closed.of(replica.group).timestamp
         ):
-            raise NoLeader(f"standby partition {partition} has not reached that time; try again")
+            raise NoLeader(f"standby {self._title(partition)} has not reached that time; try again")
         if timestamp < replica.kept_since:
             raise HistoryCollected(
                 f"{format_timestamp(timestamp)} is older than the retained history",
@@ -373,11 +380,11 @@ class Reads:
         return replica
 
     def horizon(self, partition: int) -> Timestamp:
-        replica = self._router.host.replicas.get(group_of(partition))
+        replica = self._router.replicas.get(group_of(partition))
         return 0 if replica is None else replica.horizon
 
     def detaching(self, partition: int) -> Set[EntityId]:
-        replica = self._router.host.replicas.get(group_of(partition))
+        replica = self._router.replicas.get(group_of(partition))
         return frozenset() if replica is None else replica.intents.detaching
 
     async def settle(
@@ -388,9 +395,9 @@ class Reads:
         *,
         skip_detach_locks: bool = False,
     ) -> None:
-        replica = self._router.host.replicas.get(group_of(partition))
+        replica = self._router.replicas.get(group_of(partition))
         if replica is None:
-            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+            raise self._no_replica(partition)
         undecided = replica.intents.undecided
         while (
             intent := undecided(timestamp, names, skip_detach_locks=skip_detach_locks)

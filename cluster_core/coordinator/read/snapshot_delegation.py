@@ -18,6 +18,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -69,11 +70,8 @@ _decode_grant = msgspec.msgpack.Decoder(_Grant).decode
 class Delegator:
     """Chooses a runner, and waits for its grants. ``on_grant(ticket, point)`` receives each."""
 
-    def __init__(
-        self, router: Router, partition_count: int, on_grant: Callable[[int, ReadPoint], None]
-    ) -> None:
+    def __init__(self, router: Router, on_grant: Callable[[int, ReadPoint], None]) -> None:
         self._router = router
-        self._partition_count = partition_count
         self._on_grant = on_grant
         self._round_trips: dict[NodeId, float] = {}
         self._reach_s = NEAR_S
@@ -143,10 +141,14 @@ class Delegator:
 
     def _serve_grant(self, peer: NodeId, _: int, body: bytes) -> None:
         grant = _decode_grant(body)
-        if len(grant.indexes) != self._partition_count:
+        partitions = self._router.partitions
+        if len(grant.indexes) != partitions.count:
             raise msgspec.ValidationError("a grant needs one index for each partition")
+        if not all(map(partitions.groups.__contains__, chain(*grant.leaders.values()))):
+            raise msgspec.ValidationError("a grant names a group of another database")
         self._router.learn_leaders(grant.leaders)
-        self._on_grant(grant.ticket, ReadPoint(grant.timestamp, dict(enumerate(grant.indexes))))
+        applied = dict(enumerate(grant.indexes, partitions.first))
+        self._on_grant(grant.ticket, ReadPoint(grant.timestamp, applied))
         if peer == self._runner:
             self._backoff_s = BACKOFF_S
             if grant.is_shared:

@@ -14,7 +14,8 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import NoLeader
 from cluster_core.replication.ack_barrier import Reader
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import NO_ANSWER
 
@@ -74,6 +75,7 @@ class SnapshotResponder:
     ) -> None:
         self._rpc = router.rpc
         self._host = router.host
+        self._holds = router.holds
         self._leaders = leaders
         self._clock = clock
         self._announce = announce
@@ -82,7 +84,7 @@ class SnapshotResponder:
 
     def respond(self, reader: Reader, timestamp: Timestamp, hold_s: float) -> RoundResponse | None:
         """Serve round 1 in one turn. Returns None if a restart could forget the raised clock."""
-        holds = self._host.holds
+        holds = self._holds
         if not hold_s:
             self._clock.merge(timestamp)
         elif not holds.begin(reader, timestamp, hold_s):
@@ -105,7 +107,7 @@ class SnapshotResponder:
 
     def release(self, reader: Reader, version: int) -> bool:
         """Serve round 2. True if the hold lasted and the replica table still has ``version``."""
-        stood = self._host.holds.end(reader)
+        stood = self._holds.end(reader)
         return stood and version == self._leaders.look()
 
     def _serve_request(self, peer: NodeId, request_id: int, body: bytes) -> None:

@@ -1,4 +1,4 @@
-"""Snapshot reads: a strictly serializable read timestamp for all partitions.
+"""Snapshot reads: a strictly serializable read timestamp for all partitions of a database.
 
 A server, the *runner*, picks a timestamp T ahead of all clocks. Round 1 asks every server with
 voters, and the runner itself, to raise its clock to T, to *hold* all responses that depend on a
@@ -108,9 +108,7 @@ class _Reader(NamedTuple):
 class SnapshotRounds:
     """Batches the readers that wait for a snapshot, and runs or delegates a round for them."""
 
-    def __init__(
-        self, router: Router, leaders: ConfirmedLeaders, clock: HybridClock, partition_count: int
-    ) -> None:
+    def __init__(self, router: Router, leaders: ConfirmedLeaders, clock: HybridClock) -> None:
         self._router = router
         self._readers: list[_Reader] = []
         self._ticket = router.rpc.last_request
@@ -121,20 +119,19 @@ class SnapshotRounds:
         self._round_s = 0.0
         """The duration of the last round 1."""
         self._paused_until = 0.0
-        self._delegator = Delegator(router, partition_count, self._on_grant)
+        self._delegator = Delegator(router, self._on_grant)
         self._remote = RemoteReaders(router, self._on_remote_reader)
         self.runner = SnapshotRunner(
             router,
             leaders,
             clock,
-            partition_count,
             SnapshotResponder(router, leaders, clock, self._announce),
             on_response=self._delegator.on_response,
             on_ticket=self._remote.add,
         )
 
     def on_peer_down(self, peer: NodeId) -> None:
-        self._router.host.holds.end_all_of(peer)
+        self._router.holds.end_all_of(peer)
         self._delegator.on_peer_down(peer)
         self._remote.on_peer_down(peer)
 

@@ -15,7 +15,7 @@ import msgspec
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock, first_of_ms
-from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
+from cluster_core.common.types import FIRST_PARTITION_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_responder import (
     YES,
     Release,
@@ -119,7 +119,6 @@ class SnapshotRunner:
         router: Router,
         leaders: ConfirmedLeaders,
         clock: HybridClock,
-        partition_count: int,
         responder: SnapshotResponder,
         *,
         on_response: Callable[[NodeId, float], None],
@@ -133,7 +132,7 @@ class SnapshotRunner:
         self._responder = responder
         self._on_response = on_response
         self._on_ticket = on_ticket
-        self._groups = range(group_of(0), group_of(partition_count))
+        self._groups = frozenset(router.partitions.groups)
         self._numbers = 0
         self._refusals = 0
         """The number of consecutive refusals."""
@@ -144,7 +143,7 @@ class SnapshotRunner:
         """The table version and last indexes of each leading server in the last strong round."""
         self._quiet = 0
         """The number of consecutive rounds that found ``_logs`` unchanged."""
-        self._electorate: tuple[list[GroupTable], frozenset[NodeId]] = [], frozenset()
+        self._electorate: tuple[list[GroupTable | None], frozenset[NodeId]] = [], frozenset()
         """The servers with voters, cached with the partition table that names them."""
         self._led: tuple[_Verdict, dict[NodeId, list[GroupId]]] = {}, {}
         """The groups of each leader, cached with the verdict that names them."""
@@ -266,7 +265,7 @@ class SnapshotRunner:
     def _to_ask(self) -> frozenset[NodeId]:
         if asyncio.get_running_loop().time() < self._ask_all_until:
             return self._rpc.peers
-        tables = list(self._router.tables.values())
+        tables = list(map(self._router.tables.get, self._groups))
         if tables != self._electorate[0]:
             self._electorate = tables, self._router.electorate(self._groups)
         return self._rpc.peers & self._electorate[1]
@@ -303,7 +302,7 @@ class SnapshotRunner:
         """The leader of every partition, or None unless the responses confirm them all."""
         versions = {node: answer.version for node, answer in answers.items()}
         confirmed = self._leaders.confirmed(versions)
-        return confirmed if len(confirmed) == len(self._groups) else None
+        return confirmed if confirmed.keys() == self._groups else None
 
     def _led_by(self, verdict: _Verdict) -> dict[NodeId, list[GroupId]]:
         if verdict is not self._led[0]:
@@ -320,7 +319,8 @@ class SnapshotRunner:
         self._router.learn_leaders(self._led_by(verdict))
         answers = round_.answers
         applied = {
-            group - 1: answers[node].indexes[place] for group, (node, place) in verdict.items()
+            group - FIRST_PARTITION_GROUP: answers[node].indexes[place]
+            for group, (node, place) in verdict.items()
         }
         return ReadPoint(round_.timestamp, applied)
 
@@ -359,7 +359,7 @@ class SnapshotRunner:
 
     def _end(self, round_: _Round) -> None:
         """Release the holds of a failed round."""
-        self._host.holds.end((self._router.node_id, round_.number))
+        self._router.holds.end((self._router.node_id, round_.number))
         for peer in sorted({*round_.answers, *round_.asked} - {self._router.node_id}):
             self._rpc.tell(peer, "release", _encode(Release(round_.number, 0)))
 

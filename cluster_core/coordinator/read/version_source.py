@@ -22,7 +22,6 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import (
     FIRST_PARTITION_GROUP,
     ID_BYTES,
-    META_GROUP,
     GroupId,
     NodeId,
     Partition,
@@ -32,7 +31,6 @@ from cluster_core.common.types import (
 )
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
-from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
@@ -66,9 +64,9 @@ class ChangeCursor:
     Either can change history outside the change log.
     """
 
-    def __init__(self, host: ReplicationHost, epoch: Callable[[], int]) -> None:
+    def __init__(self, router: Router, epoch: Callable[[], int]) -> None:
         self.states: dict[Partition, PartitionState] = {}
-        self._host = host
+        self._replicas = router.replicas
         self._epoch = epoch
         self._first_epoch = epoch()
 
@@ -79,13 +77,9 @@ class ChangeCursor:
 
     def is_valid(self) -> bool:
         """Return False if the epoch or the mode of a local replica has changed."""
-        for group, replica in self._host.replicas.items():  # every cached statement runs this
+        for group, replica in self._replicas.items():  # every cached statement runs this
             turn = replica.mode.turn
-            if (
-                turn
-                and group != META_GROUP
-                and turn > self.states[group - FIRST_PARTITION_GROUP].turn
-            ):
+            if turn and turn > self.states[group - FIRST_PARTITION_GROUP].turn:
                 return False
         return self._first_epoch == self._epoch()
 
@@ -97,8 +91,7 @@ class ChangeCursor:
         """Return True if the log of a local replica has grown since it was read."""
         return any(
             replica.applied > self.states[partition_of_group(group)].quiet_index
-            for group, replica in self._host.replicas.items()
-            if group != META_GROUP
+            for group, replica in self._replicas.items()
         )
 
 
@@ -157,10 +150,12 @@ class VersionSource:
 
     def has_large_graph(self) -> bool:
         """Estimate from one local partition, since ids spread entities evenly."""
-        group = max(self._router.host.replicas, default=META_GROUP)
+        if not self._router.replicas:
+            return False
+        group = max(self._router.replicas)
         prefix, share = (
             keys.table_prefix(group, keys.ENTITY),
-            LARGE_GRAPH_VERSIONS // self._reads.partition_count,
+            LARGE_GRAPH_VERSIONS // self._reads.partitions.count,
         )
         with suppress(StorageDamaged):  # the engine reports it
             scan = self._reads.engine.scan(DATA, prefix, keys.after(prefix))
@@ -291,7 +286,7 @@ class VersionSource:
                 return await self._reads.settle(partition, point.timestamp, None)
 
     def _replica(self, group: GroupId) -> Replica:
-        replica = self._router.host.replicas.get(group)
+        replica = self._router.replicas.get(group)
         if replica is None:
             raise NoLeader("a replica was removed while it was read")
         return replica

@@ -36,7 +36,7 @@ from cluster_core.graph.model.records import (
     record_labels,
     record_properties,
 )
-from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 from cluster_core.search.rows import DIGEST_BYTES, Change
 from cluster_core.search.structure import Structure
@@ -55,7 +55,7 @@ class VersionFeed:
         self,
         source: VersionSource,
         queries: Queries,
-        host: ReplicationHost,
+        router: Router,
         epoch: Callable[[], int],
         quarantine_changes: Callable[[], int],
         divergences: Callable[[], int],
@@ -64,7 +64,7 @@ class VersionFeed:
         """The cluster's divergence count, which is a part of the epoch."""
         self._source = source
         self._queries = queries
-        self._host = host
+        self._router = router
         self._epoch = epoch
         self._quarantine_changes = quarantine_changes
 
@@ -80,7 +80,7 @@ class VersionFeed:
 
     def start(self) -> ChangeCursor:
         """Return the cursor of an index that has read nothing."""
-        return ChangeCursor(self._host, self._epoch)
+        return ChangeCursor(self._router, self._epoch)
 
     async def changes(
         self,

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import (
     Digest,
@@ -74,7 +75,7 @@ class QueryNode:
 
     def __init__(self, node_id: NodeId, rpc: dict[NodeId, QueryNode]) -> None:
         self.node_id = node_id
-        self.partition_count = PARTITIONS
+        self.partitions = Partitions(0, PARTITIONS)
         self.engine = MemoryEngine()
         self.keep_cached(1 << 20)
         self.settled: list[tuple[int, Timestamp, Collection[Name] | None]] = []

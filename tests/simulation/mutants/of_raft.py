@@ -164,6 +164,7 @@ def counts_heartbeats_as_quorum(patch: pytest.MonkeyPatch) -> None:
 def stays_quiescent_without_a_leader(patch: pytest.MonkeyPatch) -> None:
     """A quiescent follower is not woken when its leader steps down."""
     patch.setattr(ReplicationHost, "wake_all", lambda _: None)
+    patch.setattr(ReplicationHost, "wake", lambda host, groups: None)
 
 
 MUTANTS = [

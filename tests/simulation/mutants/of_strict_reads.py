@@ -18,10 +18,11 @@ from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.raft import Ready
 from cluster_core.replication.ack_barrier import AckBarrier, Reader
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.replica_tables import Here
 from tests.simulation.harness.point_reads import PointReader
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.mutants.of_transactions import reads_at_its_moment
@@ -81,7 +82,7 @@ def ignores_leader_changes_in_a_round(patch: pytest.MonkeyPatch) -> None:
     """A snapshot round does not check at its end that the leaders are unchanged."""
 
     def whoever_leads(responder: SnapshotResponder, reader: Reader, _: int) -> bool:
-        return responder._host.holds.end(reader)
+        return responder._holds.end(reader)
 
     patch.setattr(SnapshotResponder, "release", whoever_leads)
 

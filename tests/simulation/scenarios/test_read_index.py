@@ -12,7 +12,8 @@ from cluster_core.common.types import NodeId
 from cluster_core.coordinator.read.read_index import ReadIndexBatcher
 from cluster_core.errors import Unavailable
 from cluster_core.replication import confirmed_leaders
-from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.replica_tables import Here
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import (
     IDLE,
@@ -118,7 +119,7 @@ def test_a_delayed_response_does_not_claim_a_later_leader_table(
 
     def looked(self: ConfirmedLeaders) -> int:
         version = look(self)
-        told[self._host.node_id, version] = self.table
+        told[self._router.node_id, version] = self.table
         return version
 
     def learned(
@@ -183,7 +184,7 @@ def test_a_held_response_fails_at_once_when_its_server_stops() -> None:
 
         async def hold(cluster: KotobaCluster) -> None:
             node = cluster.node
-            assert node.host.holds.begin(("reader", 1), node.clock.latest, 2.0)
+            assert node.router.holds.begin(("reader", 1), node.clock.latest, 2.0)
 
         await leader.ask(hold)
         before = replica.applied

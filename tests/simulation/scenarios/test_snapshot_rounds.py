@@ -172,7 +172,7 @@ def test_a_just_deposed_leader_does_not_claim_leadership_in_the_new_term() -> No
         other = next(one for one in world.nodes if one is not node)
 
         async def depose(cluster: KotobaCluster) -> list[Configuration | None]:
-            leaders, raft = cluster.node.leaders, replica.raft
+            leaders, raft = cluster.node.default.leaders, replica.raft
             rival = replica.voter_at(other.name)
             assert rival is not None
             heard = Heartbeat(1, rival, raft.replica, raft.term + 1, 0, 0)

@@ -164,8 +164,8 @@ async def lose_a_hold_of_a_delegated_round(world: World) -> None:
     reading = await _start(read(reader, first, second))
 
     async def end_holds(cluster: KotobaCluster) -> None:
-        assert cluster.node.host.holds.lowest < TIMESTAMP_MAX, "the round has not begun"
-        cluster.node.host.holds.end_all_of(runner.name)
+        assert cluster.node.router.holds.lowest < TIMESTAMP_MAX, "the round has not begun"
+        cluster.node.router.holds.end_all_of(runner.name)
 
     await runner.ask(end_holds)
     await write(runner, first)

@@ -192,7 +192,7 @@ async def change_leaders_under_a_snapshot(
     for way in ((reader.address, new.address), *deaf):
         world.network.cut(*way, hold=True)
     reading = asyncio.ensure_future(read(reader, first, second))
-    holds = old.cluster.node.host.holds
+    holds = old.cluster.node.router.holds
     await world.until(lambda: holds.lowest < TIMESTAMP_MAX, 1, "a hold", every=0.001)
     await hand_over(world, one, new)
     await write(new, first)

@@ -5,7 +5,7 @@ The server refreshes it only for groups that are marked as changed.
 
 from __future__ import annotations
 
-from cluster_core.replication.confirmed_leaders import _see
+from cluster_core.replication.replica_tables import _see
 from cluster_core.server.server import Server
 from tests.simulation.checks.invariants.view import ReplicaView
 
@@ -21,7 +21,7 @@ class OwnTables:
 
 
 def _check(node: Server) -> None:
-    host, seen = node.host, node.leaders._seen
+    host, seen = node.host, node.replica_tables._seen
     due = host._changed_groups | {replica.group for replica in host._dirty}
     for group in sorted((host.replicas.keys() | seen.keys()) - due):
         assert _see(host.replicas.get(group)) == seen.get(group), (
