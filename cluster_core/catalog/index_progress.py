@@ -75,13 +75,13 @@ _VIOLATIONS: Final = Method("index.violations", EMPTY, Violations)
 class IndexProgress:
     """Sends and serves requests for the progress of indexes that are being built or dropped."""
 
-    def __init__(self, router: Router, engine: Engine, partition_count: int) -> None:
+    def __init__(self, router: Router, engine: Engine) -> None:
         self.scanned_here: Callable[[], Scanned] = list
         """Set by this server's backfill, like ``violations_here``."""
         self.violations_here: Callable[[], Violations] = list
         self._router = router
         self._engine = engine
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         router.rpc.serve(_STATES, self._serve_states)
         router.rpc.serve(_DECLARED, self._serve_declared)
         router.rpc.serve(_RETIRED, self._serve_retired)
@@ -124,7 +124,7 @@ class IndexProgress:
         violation: str | None = None,
     ) -> IndexStatus:
         """Return the status of an index, given its progress in partitions."""
-        count, ready = self._partition_count, definition.state is IndexState.READY
+        count, ready = self._partitions.count, definition.state is IndexState.READY
         percent = 100.0 if ready else 0.0
         if definition.state is IndexState.BUILDING:
             percent = min(round(100 * (done + partly_done) / count, 1), 99.9)
@@ -159,7 +159,7 @@ class IndexProgress:
         return {
             index: max(times.values())
             for index, times in (await self._done(changing)).items()
-            if len(times) == self._partition_count
+            if len(times) == self._partitions.count
         }
 
     async def duplicates(self, indexes: Sequence[IndexDefinition]) -> dict[int, list[Duplicate]]:
@@ -185,14 +185,14 @@ class IndexProgress:
         for answer in await self._ask_all(_RETIRED, ids):
             for index, group in answer:
                 groups.get(index, set()).add(group)
-        return {index for index in ids if len(groups[index]) == self._partition_count}
+        return {index for index in ids if len(groups[index]) == self._partitions.count}
 
     async def await_lifted(self, index: int, deadline: float) -> None:
         """Wait until no partition enforces a dropped constraint, unless one is slow or down."""
         lifted: set[GroupId] = set()
         with suppress(TimeoutError):
             async with asyncio.timeout(min(LIFT_WAIT_S, left_ms(deadline) / 2_000)):
-                while len(lifted) < self._partition_count:
+                while len(lifted) < self._partitions.count:
                     await asyncio.sleep(LIFT_POLL_S)
                     lifted.update(
                         group
@@ -215,7 +215,7 @@ class IndexProgress:
         goals = {one.id: _goal(one) for one in changing}
         done: dict[int, dict[GroupId, Timestamp]] = {}
         for answer in await self._ask_all(_STATES, list(goals) or None):
-            for group in range(1, self._partition_count + 1):
+            for group in self._partitions.groups:
                 for index, (state, since) in answer.get(group, {}).items():
                     if state == goals.get(index):
                         done.setdefault(index, {})[group] = since
@@ -238,9 +238,10 @@ class IndexProgress:
     async def _serve_states(self, peer: NodeId, ids: list[int] | None) -> _States:
         time_slice = TimeSlice(_READS_PER_TURN)
         states: _States = {}
-        for group, replica in list(self._router.host.replicas.items()):
-            if group == META_GROUP or replica.failed is not None:
+        for replica in self._router.local_replicas():
+            if replica.failed is not None:
                 continue
+            group = replica.group
             values = (
                 [value for _, value in replica.table(keys.INDEX)]
                 if ids is None
@@ -258,7 +259,7 @@ class IndexProgress:
         found, time_slice = [], TimeSlice(_READS_PER_TURN)
         for group in self._router.led_here():
             await time_slice.spend(len(ids))
-            replica = self._router.host.replicas.get(group)
+            replica = self._router.replicas.get(group)
             if replica is None or replica.evaluation is None:
                 continue
             values = (self._engine.get(DATA, keys.index_definition(group, one)) for one in ids)

@@ -152,13 +152,12 @@ class IndexTable:
         router: Router,
         engine: Engine,
         config: ClusterConfig,
-        partition_count: int,
     ) -> None:
         self._meta = meta
         self._router = router
         self._config = config
         self._engine = engine
-        self.progress = IndexProgress(router, engine, partition_count)
+        self.progress = IndexProgress(router, engine)
         self.has_searches = asyncio.Event()
         """Set once a search index has been declared."""
         self._cache = IndexCache()

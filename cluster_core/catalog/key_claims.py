@@ -26,8 +26,9 @@ import msgspec
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
-from cluster_core.common.types import Digest, EntityId, NodeId, Timestamp, group_of
+from cluster_core.common.types import Digest, EntityId, NodeId, Partition, Timestamp, group_of
 from cluster_core.errors import Unavailable
 from cluster_core.graph.evaluation.parts import LockKind
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
@@ -70,10 +71,13 @@ _CLAIM: Final = Method("index.claim", _Request, list[_Vertex])
 class ClaimBatch:
     """The claims of vertices from any number of partitions, grouped by the partition of the key."""
 
-    def __init__(self, index: IndexDefinition, engine: Engine, partition_count: int) -> None:
+    def __init__(self, index: IndexDefinition, engine: Engine, partitions: Partitions) -> None:
         self._index = index
         self._engine = engine
-        self._claims: list[list[tuple[UniqueKey, Digest]]] = [[] for _ in range(partition_count)]
+        self._partitions = partitions
+        self._claims: dict[Partition, list[tuple[UniqueKey, Digest]]] = {
+            partition: [] for partition in partitions
+        }
         self._read_at: Timestamp = keys.TIMESTAMP_MAX
         """Every change that a read has missed commits above this time."""
 
@@ -90,10 +94,10 @@ class ClaimBatch:
             key = unique_key(index, [properties.get(name) for name in names])
             if key is not None:
                 vertex = record_entity(keys.entity_id(stored), record)
-                claims[partition_of_key(key, len(claims))].append((key, vertex))
+                claims[partition_of_key(key, self._partitions)].append((key, vertex))
 
     def requests(self) -> Iterator[_Request]:
-        for partition, claims in enumerate(self._claims):
+        for partition, claims in self._claims.items():
             for at in range(0, len(claims), CLAIMS_MAX):
                 some = sorted(claims[at : at + CLAIMS_MAX])
                 yield _Request(group_of(partition), self._index.id, self._read_at, some)

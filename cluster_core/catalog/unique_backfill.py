@@ -19,14 +19,13 @@ from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
 from cluster_core.catalog.partition_indexes import Cursor, PartitionIndexes
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import (
     Digest,
     EntityId,
     GroupId,
-    group_of,
     id_of,
-    partition_of,
     partition_of_group,
 )
 from cluster_core.errors import AlreadyExists, Conflict, ConstraintViolated
@@ -96,7 +95,7 @@ class UniqueBackfill:
         *,
         engine: Engine,
         clock: HybridClock,
-        partition_count: int,
+        partitions: Partitions,
         timeout_s: float,
     ) -> None:
         self._claims = claims
@@ -104,7 +103,7 @@ class UniqueBackfill:
         self._transactions = transactions
         self._engine = engine
         self._clock = clock
-        self._partition_count = partition_count
+        self._partitions = partitions
         self._timeout_s = timeout_s
 
     async def run_pass(self, index: IndexDefinition, partitions: list[PartitionIndexes]) -> None:
@@ -112,11 +111,11 @@ class UniqueBackfill:
         now = asyncio.get_running_loop().time()
         left = [one for one in partitions if one.cursors[index.id].paused_until <= now]
         while left:
-            batch = ClaimBatch(index, self._engine, self._partition_count)
+            batch = ClaimBatch(index, self._engine, self._partitions)
             spans = await self._read(index, left, batch)
             contested: dict[GroupId, list[EntityId]] = {}
             for vertex in await self._claims.send(batch):
-                group = group_of(partition_of(vertex, self._partition_count))
+                group = self._partitions.group_of(vertex)
                 contested.setdefault(group, []).append(id_of(vertex))
             for span in spans:
                 own = contested.get(span.partition.replica.group, [])
@@ -217,13 +216,13 @@ class UniqueBackfill:
 
     def _begin(self, group: GroupId, claim: _Claim, owner: bytes) -> Transaction:
         home = partition_of_group(group)
-        there = partition_of_key(claim.key, self._partition_count)
+        there = partition_of_key(claim.key, self._partitions)
         parts: list[tuple[int, int, Part]] = [
             (0, home, KeepVertex(claim.vertex, claim.version)),
             (0, there, ChangeKey(claim.key, (), claim.owner)),
         ]
         if is_edge_owner(owner):
-            parts = displace_owners(parts, {claim.key: owner}, self._partition_count)
+            parts = displace_owners(parts, {claim.key: owner}, self._partitions)
         return self._transactions.begin(Request(home, []), parts, self._clock.now())
 
 

@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from math import gcd
 from typing import Any, Final
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.values import Datum
@@ -66,10 +67,10 @@ def entity_id_range(number: int) -> tuple[bytes, bytes]:
     return (first - 1).to_bytes(ID_BYTES) if first else b"", last.to_bytes(ID_BYTES)
 
 
-def candidate_partitions(number: int, partition_count: int) -> range:
+def candidate_partitions(number: int, partitions: Partitions) -> range:
     """The partitions that can hold an entity with this integer id."""
-    step = gcd(partition_count, _HOMES)
-    return range(number % step, partition_count, step)
+    step = gcd(partitions.count, _HOMES)
+    return range(partitions.first + number % step, partitions.first + partitions.count, step)
 
 
 def refuse_numbers(values: Iterable[Datum]) -> None:

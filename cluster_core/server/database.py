@@ -128,11 +128,10 @@ class Database:
     def _wire_transactions(self) -> tuple[TwoPhaseCommit, Delivery]:
         """Create two-phase commit, intent resolution and the executors of writes."""
         clock, config = self.clock, self.config
-        count = self.partitions.count
         self.participant = Participant(self.router, clock, config)
         self.validation = ValidationRounds(self.router, self.leaders, clock, config.limits)
         self.advisory_locks = AdvisoryLocks(self.router)
-        deletion = EdgeDeletion(self.router, self.engine, clock, config, count)
+        deletion = EdgeDeletion(self.router, self.engine, clock, config)
         self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
         self.recovery = Recovery(self.router, self.participant, self._resolver, clock, config)
         transactions = TwoPhaseCommit(
@@ -146,9 +145,9 @@ class Database:
             config,
             self._server.random,
         )
-        owners = self._key_owners = KeyOwners(self.router, count)
+        owners = self._key_owners = KeyOwners(self.router)
         self.executor = Executor(
-            self.router, clock, config, count, transactions, self._server.random, owners
+            self.router, clock, config, transactions, self._server.random, owners
         )
         delivery = Delivery(
             self.router,
@@ -157,25 +156,22 @@ class Database:
                 self.router,
                 clock,
                 config,
-                count,
                 self.participant,
                 transactions,
                 self._server.random,
                 owners,
             ),
-            Bundles(self.router, transactions, clock, config.limits, count),
-            count,
+            Bundles(self.router, transactions, clock, config.limits),
         )
         self.edge_repair = EdgeRepair(
-            self.router, self.engine, clock, config, count, self._server.initial_cluster.cluster_id
+            self.router, self.engine, clock, config, self._server.initial_cluster.cluster_id
         )
         return transactions, delivery
 
     def _wire_indexes(self, transactions: TwoPhaseCommit) -> KeyOwners:
         """Create the index catalog and index backfill."""
         clock, config = self.clock, self.config
-        count = self.partitions.count
-        self.indexes = IndexTable(self.meta, self.router, self.engine, config, count)
+        self.indexes = IndexTable(self.meta, self.router, self.engine, config)
         owners, timeout_s = self._key_owners, config.limits.timeout_ms / 1000
         self._index_builder = IndexBackfill(
             self.indexes,
@@ -189,7 +185,7 @@ class Database:
                 transactions,
                 engine=self.engine,
                 clock=clock,
-                partition_count=count,
+                partitions=self.partitions,
                 timeout_s=timeout_s,
             ),
         )
@@ -236,18 +232,23 @@ class Database:
     def _wire_writes(self, delivery: Delivery, owners: KeyOwners) -> None:
         """Create the write path and bulk deletion."""
         config = self.config
-        count = self.partitions.count
         self.writes = Writes(
             self.router,
             delivery,
             config,
-            count,
             self._server.random,
             self.queries.locate_edges,
             self._server.member_directory.address_of,
-            Merges(self.indexes, owners, delivery, config.limits, count, self._server.random),
+            Merges(
+                self.indexes, owners, delivery, config.limits, self.partitions, self._server.random
+            ),
             Format1Requests(
-                self.engine, self.clock, config, count, delivery, self.queries.locate_edges
+                self.engine,
+                self.clock,
+                config,
+                self.partitions,
+                delivery,
+                self.queries.locate_edges,
             ),
         )
         self.clearing = BulkDelete(self.queries, self.writes)
@@ -265,14 +266,12 @@ class Database:
         )
 
     def _wire_restores(self) -> None:
-        count = self.partitions.count
         self.restores = Restores(
             self.meta,
             self.router,
             self.engine,
             self.clock,
             self.config,
-            count,
             targets=self._server.targets,
             api_keys=self._server.api_keys,
             on_change=self._server.events.restore_changed,
@@ -289,7 +288,7 @@ class Database:
         from cluster_core.csv_input.files import CsvFiles
         from cluster_core.cypher.governor import ResourceGovernor
 
-        sampler = Sampler(self._server.host, self.engine, self.partitions.count)
+        sampler = Sampler(self.router, self.engine)
         context = StatementContext(
             self.reads,
             self.queries,

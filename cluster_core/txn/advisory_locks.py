@@ -86,6 +86,6 @@ class AdvisoryLocks:
 
     def _unlock_here(self, request: _UnlockRequest) -> None:
         group, key = request.entity
-        replica = self._router.host.replicas.get(group)
+        replica = self._router.replicas.get(group)
         if replica is not None and replica.evaluation is not None:
             replica.evaluation.writers.release(key, request.owner)

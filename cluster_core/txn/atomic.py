@@ -83,7 +83,6 @@ class AtomicExecutor:
         router: Router,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
         participant: Participant,
         transactions: TwoPhaseCommit,
         random: Random,
@@ -95,10 +94,10 @@ class AtomicExecutor:
         self._clock = clock
         self._limits = config.limits
         self._horizon_ms = config.replication.transaction_horizon_ms
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         self._participant = participant
         self._transactions = transactions
-        self._unlocked = UnlockedReads(partition_count)
+        self._unlocked = UnlockedReads(router.partitions)
 
     async def execute(self, item: TransactionItem, deadline: float) -> TransactionResult:
         """Execute ``item``, whose home partition must be led by this server.
@@ -107,9 +106,9 @@ class AtomicExecutor:
         executed), Conflict (contention lasted until ``deadline``), or OutcomeUnknown.
         """
         backoff = Backoff(self._random, deadline)
-        count, known = self._partition_count, self._router.leading(group_of(item.partition))[1]
-        looks = wanted(item.operations, count, known.unique_indexes, known.edge_indexes)
-        claims = EdgeClaims(self._owners, count)
+        partitions, known = self._partitions, self._router.leading(group_of(item.partition))[1]
+        looks = wanted(item.operations, partitions, known.unique_indexes, known.edge_indexes)
+        claims = EdgeClaims(self._owners, partitions)
         begin: Timestamp = 0
         failures = 0
         while True:
@@ -141,13 +140,15 @@ class AtomicExecutor:
                 if not begun.again:
                     return _ended(begun)
                 if begun.needs_locks:
-                    item = item.with_locked_reads(count)
+                    item = item.with_locked_reads(partitions)
             if not await backoff.pause(released):
                 raise Conflict("another transaction holds a conflicting lock; try again")
             if (failures := failures + 1) == UNLOCKED_ATTEMPTS:
-                item = item.with_locked_reads(count)
+                item = item.with_locked_reads(partitions)
             await claims.look_up_owners(deadline)
-            looks = wanted(item.operations, count, edge_indexes=evaluation.edge_indexes, again=True)
+            looks = wanted(
+                item.operations, partitions, edge_indexes=evaluation.edge_indexes, again=True
+            )
 
     async def _decompose(
         self, item: TransactionItem, looks: list[StateRequest], deadline: float
@@ -160,7 +161,7 @@ class AtomicExecutor:
         """
         if item.write_sets:
             return lambda: [(0, partition, part) for partition, part in item.write_sets]
-        count, home = self._partition_count, group_of(item.partition)
+        partitions, home = self._partitions, group_of(item.partition)
         is_large = len(item.operations) > PARTS_PER_TURN or any(one.detached for one in looks)
         if item.answer is not None and is_large:
             return await self._decompose_in_pauses(item, looks, deadline)
@@ -170,7 +171,7 @@ class AtomicExecutor:
             shown.update(
                 (one.group, self._participant.show(one)) for one in looks if one.group == home
             )
-            return decompose_transaction(item.operations, shown, count, self._limits)
+            return decompose_transaction(item.operations, shown, partitions, self._limits)
 
         return now
 
@@ -183,7 +184,7 @@ class AtomicExecutor:
         parts: Parts = []
         paused_at = 0
         try:
-            for more in decompose_each(item.operations, shown, self._partition_count, self._limits):
+            for more in decompose_each(item.operations, shown, self._partitions, self._limits):
                 parts += more
                 if len(parts) - paused_at >= PARTS_PER_TURN:
                     paused_at = len(parts)
@@ -233,13 +234,13 @@ class AtomicExecutor:
             return self._remember(item, replica, draft, deadline)
         parts = list(decomposed())
         for hub in item.hubs:
-            parts += [(0, partition, HoldEdges(hub)) for partition in range(self._partition_count)]
+            parts += [(0, partition, HoldEdges(hub)) for partition in self._partitions]
         locked, unlocked = self._unlocked.split(item, (partition for _, partition, _ in parts))
         parts = [*((0, partition, read_set) for partition, read_set in locked), *parts]
         if unlocked or item.segmented or any(part[1] != item.partition for part in parts):
             request = Request(
                 item.partition,
-                item.places(),
+                item.places(self._partitions),
                 item.dedupe,
                 item.fingerprint,
                 indexed=True,
@@ -309,7 +310,8 @@ class AtomicExecutor:
         timestamp = self._clock.now()
         answers = dict(evaluated.answers)
         results = [
-            result_of(answers[index], partition, timestamp) for index, partition in item.places()
+            result_of(answers[index], relative, timestamp)
+            for index, relative in item.places(self._partitions)
         ]
         result = TransactionResult(results, timestamp)
         if not evaluated.writes and not item.dedupe:

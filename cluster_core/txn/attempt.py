@@ -21,8 +21,8 @@ __all__ = ["Request", "Transaction"]
 class Request(msgspec.Struct, frozen=True, gc=False):
     """The description of a transaction, apart from its parts.
 
-    ``places`` holds each operation's index and the partition of its entity. With ``indexed``, an
-    error carries the index of the failed operation.
+    ``places`` holds each operation's index and the relative partition of its entity. With
+    ``indexed``, an error carries the index of the failed operation.
     """
 
     home: int
@@ -160,11 +160,11 @@ class Transaction:
         no results.
         """
         results = []
-        for index, partition in self.request.places:
+        for index, relative in self.request.places:
             answer = self.answers.get(index)
             if answer is None:
                 raise Conflict("a participant's response was lost; try again")
-            results.append(result_of(answer, partition, self.commit))
+            results.append(result_of(answer, relative, self.commit))
         return TransactionResult(results, self.commit)
 
     def record(self) -> TransactionRecord:

@@ -41,9 +41,7 @@ from cluster_core.common.types import (
     GroupId,
     NodeId,
     Timestamp,
-    group_of,
     id_of,
-    partition_of,
 )
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.graph.evaluation.decompose import too_many_edges
@@ -121,13 +119,12 @@ class EdgeDeletion:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
     ) -> None:
         self._router = router
         self._engine = engine
         self._clock = clock
         self._limits = config.limits
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         self._running: set[bytes] = set()
         self._reached: dict[tuple[bytes, bytes], bytes] = {}
         """Resume position by transaction and list. All edges up to it are deleted. It outlives
@@ -171,7 +168,7 @@ class EdgeDeletion:
         return True
 
     def _group_of(self, vertex: EntityId) -> GroupId:
-        return group_of(partition_of(vertex, self._partition_count))
+        return self._partitions.group_of(vertex)
 
     async def _detach_at_leader(self, request: DetachRequest) -> None:
         async def ask(node: NodeId) -> None:
@@ -274,7 +271,7 @@ class EdgeDeletion:
             record = DropEdge(edge, label, source, target, detached=True)
             entry = DropEdgeIn(edge, label, source, target)
             own, other = (record, entry) if outward else (entry, record)
-            group = group_of(partition_of(far, self._partition_count))
+            group = self._partitions.group_of(far)
             (here if group == home else elsewhere.setdefault(group, [])).append(other)
             here.append(own)
         return here, elsewhere

@@ -22,11 +22,11 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     EntityId,
     group_of,
     id_of,
-    partition_of,
     partition_of_group,
 )
 from cluster_core.errors import ClockCeiling
@@ -107,13 +107,12 @@ class Bundles:
         transactions: TwoPhaseCommit,
         clock: HybridClock,
         limits: LimitConfig,
-        partition_count: int,
     ) -> None:
         self._router = router
         self._transactions = transactions
         self._clock = clock
         self._limits = limits
-        self._partition_count = partition_count
+        self._partitions = router.partitions
 
     async def execute(self, items: Sequence[Item], deadline: float) -> Bundled:
         """Create the edges among ``items`` that can be bundled. Never raises an item's error."""
@@ -149,18 +148,18 @@ class Bundles:
         """
         if len(edge.block) > self._limits.entity_bytes_max:
             return False
-        replica = self._router.host.replicas.get(group_of(partition)) if edge.only else None
+        replica = self._router.replicas.get(group_of(partition)) if edge.only else None
         if replica is None or replica.failed is not None:
             return True
         between = keys.between(replica.group, edge.source, edge.label, edge.target)
         return not replica.scan(between.removeprefix(keys.group_prefix(replica.group))).fetch()
 
     def _edge(self, position: int, item: Item, put: PutEdge) -> _Edge:
-        count = self._partition_count
+        partitions = self._partitions
         kept: Sequence[tuple[int, KeepKey]] = ()
         if item.found:
-            kept = [(partition_of_key(key, count), KeepKey(key, by)) for key, by in item.found]
-        return _Edge(position, put, item.partition, partition_of(put.target, count), kept)
+            kept = [(partition_of_key(key, partitions), KeepKey(key, by)) for key, by in item.found]
+        return _Edge(position, put, item.partition, partitions.of(put.target), kept)
 
     async def _commit(self, edges: list[_Edge], done: Bundled, deadline: float) -> bool:
         """Commit one bundle. Return False after a failure that would also hit the next bundle."""
@@ -171,7 +170,7 @@ class Bundles:
                 break
             await self._transactions.run([transaction], deadline)
             if not transaction.refused:
-                _note(transaction, edges, done)
+                _note(transaction, edges, self._partitions, done)
                 return transaction.open
             edges = [edge for edge in edges if edge.position not in transaction.refused]
         return True
@@ -185,7 +184,7 @@ class Bundles:
 
     def _begin(self, edges: list[_Edge]) -> Transaction | None:
         """Begin the transaction, or return None if it is not worthwhile or cannot run here."""
-        partitions, replicas = _partitions_of(edges), self._router.host.replicas
+        partitions, replicas = _partitions_of(edges), self._router.replicas
         homes = [
             partition_of_group(group)
             for group in self._router.led_here()
@@ -231,11 +230,13 @@ def _parts_of(edges: list[_Edge]) -> Iterator[tuple[int, int, Part]]:
             yield position, partition, kept
 
 
-def _note(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:
+def _note(
+    transaction: Transaction, edges: list[_Edge], partitions: Partitions, done: Bundled
+) -> None:
     commit = transaction.commit
     if transaction.open:
         for edge in edges:
-            result = OperationResult(edge.put.digest, edge.put.digest, edge.partition, commit, True)
-            done.results[edge.position] = result
+            digest, relative = edge.put.digest, edge.partition - partitions.first
+            done.results[edge.position] = OperationResult(digest, digest, relative, commit, True)
     elif commit and not transaction.again:  # its record was proposed and may be in the log
         done.unsure.update(edge.position for edge in edges)

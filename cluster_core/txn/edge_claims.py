@@ -6,6 +6,7 @@ the next one takes the key from its current owner, provided that this edge no lo
 
 from __future__ import annotations
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.graph.evaluation.edge_keys import claimed_by_edges, displace_owners
 from cluster_core.graph.evaluation.parts import Part
 from cluster_core.graph.indexes.unique import UniqueKey
@@ -19,18 +20,16 @@ _Parts = list[tuple[int, int, Part]]
 class EdgeClaims:
     """The keys that a request's last attempt claimed for edges, and their last known owners."""
 
-    def __init__(self, lookup: KeyOwners, partition_count: int) -> None:
+    def __init__(self, lookup: KeyOwners, partitions: Partitions) -> None:
         self.keys: list[UniqueKey] = []
         self._lookup = lookup
-        self._partition_count = partition_count
+        self._partitions = partitions
         self._owners: dict[UniqueKey, bytes] = {}
 
     def complete(self, parts: _Parts) -> _Parts:
         """Note the claims among the ``parts`` of an attempt, and displace the known owners."""
         self.keys = claimed_by_edges(parts)
-        return (
-            displace_owners(parts, self._owners, self._partition_count) if self._owners else parts
-        )
+        return displace_owners(parts, self._owners, self._partitions) if self._owners else parts
 
     async def look_up_owners(self, deadline: float) -> None:
         """Prepare for another attempt. A lookup that fails only leads to another conflict."""

@@ -34,14 +34,11 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import (
-    META_GROUP,
     EntityId,
     GroupId,
     NodeId,
     Timestamp,
-    group_of,
     id_of,
-    partition_of,
 )
 from cluster_core.errors import Conflict, KotobaError, NoLeader
 from cluster_core.graph.evaluation.evaluate import evaluate
@@ -112,14 +109,13 @@ class EdgeRepair:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
         cluster_id: str,
     ) -> None:
         self._router = router
         self._engine = engine
         self._clock = clock
         self._limits = config.limits
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         self._mark = cluster_id.encode()
         router.rpc.serve(_EDGES, self._serve_edges)
         router.rpc.serve(_ENTRIES, self._serve_entries)
@@ -128,9 +124,9 @@ class EdgeRepair:
         """Repair the partitions that this server leads, until cancelled."""
         while True:
             await asyncio.sleep(LOOK_EVERY_S)
-            for group, replica in sorted(self._router.host.replicas.items()):
-                evaluation = replica.evaluation
-                if group == META_GROUP or evaluation is None or self.is_done(replica):
+            for replica in self._router.local_replicas():
+                group, evaluation = replica.group, replica.evaluation
+                if evaluation is None or self.is_done(replica):
                     continue
                 try:
                     await self._repair(replica, evaluation)
@@ -209,7 +205,7 @@ class EdgeRepair:
         return found
 
     def _group_of(self, vertex: EntityId) -> GroupId:
-        return group_of(partition_of(vertex, self._partition_count))
+        return self._partitions.group_of(vertex)
 
     # The other halves.
 

@@ -129,7 +129,6 @@ class Executor:
         router: Router,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
         transactions: TwoPhaseCommit,
         random: Random,
         owners: KeyOwners,
@@ -139,7 +138,7 @@ class Executor:
         self._owners = owners
         self._clock = clock
         self._config = config
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         self._transactions = transactions
 
     async def execute(
@@ -219,7 +218,7 @@ class Executor:
 
     def _pass_some(self, group: GroupId, prefix: bytes) -> bool:
         """Skip some tombstones. Return True if none remain or this server is not the leader."""
-        replica = self._router.host.replicas.get(group)
+        replica = self._router.replicas.get(group)
         if replica is None or replica.evaluation is None:
             return True
         return replica.evaluation.pass_dead(prefix, PASS_ENTRIES)
@@ -336,12 +335,12 @@ class Executor:
             item.operation,
             evaluation,
             item.nonce or None,
-            self._partition_count,
+            self._partitions,
             self._config.limits,
         )
         detach = _detached_in_chunks(placed[0][1])
         kept = [
-            (partition_of_key(key, self._partition_count), KeepKey(key, owner))
+            (partition_of_key(key, self._partitions), KeepKey(key, owner))
             for key, owner in _lookups_to_check(item, evaluation)
         ]
         placed = [*kept, *placed]  # check the key first: the operation may move it
@@ -355,7 +354,7 @@ class Executor:
             job.begin = job.begin or self._clock.now()
             request = Request(
                 home,
-                [(0, home)],
+                [(0, home - self._partitions.first)],
                 item.dedupe,
                 item.fingerprint,
                 detach=detach,
@@ -363,7 +362,7 @@ class Executor:
             )
             parts = [(0, partition, part) for partition, part in placed]
             if has_claims:
-                job.claims = job.claims or EdgeClaims(self._owners, self._partition_count)
+                job.claims = job.claims or EdgeClaims(self._owners, self._partitions)
                 parts = job.claims.complete(parts)
             job.transaction = self._transactions.begin(request, parts, job.begin)
             return _Begun.TRANSACTION
@@ -403,9 +402,10 @@ class Executor:
     def _write(self, job: _Job, replica: Replica, draft: Draft, outcomes: list[Outcome]) -> _Begun:
         answer = answer_of(outcomes)
         item = job.item
+        relative = item.partition - self._partitions.first
         if not (item.dedupe or outcomes[0].writes or any(one.writes for one in outcomes)):
             assert answer.timestamp is not None
-            job.result = result_of(answer, item.partition, answer.timestamp)
+            job.result = result_of(answer, relative, answer.timestamp)
             return _Begun.ANSWERED
         timestamp = self._clock.now()
         draft.advance(timestamp)
@@ -416,7 +416,7 @@ class Executor:
                 draft.put(key, value)
             if outcome.change is not None:
                 draft.change(outcome.change.entity, encode_change(outcome.change), timestamp)
-        result = result_of(answer, item.partition, timestamp)
+        result = result_of(answer, relative, timestamp)
         job.result = result
         if item.dedupe:
             entry = IdempotencyRecord(item.fingerprint, [result], timestamp)

@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, EntityId, Partition, Timestamp
 from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
 from cluster_core.graph.evaluation.parts import Answer, Outcome, WriteSet
@@ -99,19 +100,19 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
         predicates = ReadSet(first.since, [], [], first.sieves)
         return msgspec.structs.replace(self, read_set=listed, predicates=predicates)
 
-    def with_locked_reads(self, partition_count: int) -> TransactionItem:
+    def with_locked_reads(self, partitions: Partitions) -> TransactionItem:
         """Undo :meth:`with_unlocked_reads`."""
         if self.predicates is None:
             return self
-        read_set = dict.fromkeys(range(partition_count), self.predicates) | dict(self.read_set)
+        read_set = dict.fromkeys(partitions, self.predicates) | dict(self.read_set)
         return msgspec.structs.replace(self, read_set=list(read_set.items()), predicates=None)
 
-    def places(self) -> list[tuple[int, Partition]]:
-        """Return the operation index and the entity's partition for each result."""
+    def places(self, partitions: Partitions) -> list[tuple[int, int]]:
+        """Return the operation index and the entity's relative partition for each result."""
         if self.answer is not None:
             return []
-        partitions = {one.index: one.partition for one in self.operations}
-        return [(worker, partitions[worker]) for worker in self.workers or partitions]
+        relative = {one.index: one.partition - partitions.first for one in self.operations}
+        return [(worker, relative[worker]) for worker in self.workers or relative]
 
 
 class StoredResponse(TransactionResult, frozen=True):
@@ -137,7 +138,7 @@ def answer_of(outcomes: Sequence[Outcome]) -> Answer:
     raise AssertionError("an operation without an answer")
 
 
-def result_of(answer: Answer, partition: int, timestamp: Timestamp) -> OperationResult:
+def result_of(answer: Answer, relative: int, timestamp: Timestamp) -> OperationResult:
     return OperationResult(
-        answer.digest, answer.version, partition, answer.timestamp or timestamp, answer.created
+        answer.digest, answer.version, relative, answer.timestamp or timestamp, answer.created
     )

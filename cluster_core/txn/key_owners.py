@@ -38,9 +38,9 @@ _OWNERS: Final = Method("txn.owners", _Request, list[Digest | None], read_only=T
 class KeyOwners:
     """Sends and serves lookups of the vertices that own unique keys."""
 
-    def __init__(self, router: Router, partition_count: int) -> None:
+    def __init__(self, router: Router) -> None:
         self._router = router
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         router.rpc.serve(_OWNERS, self._serve)
 
     async def find(self, keys: Iterable[UniqueKey], deadline: float) -> dict[UniqueKey, Digest]:
@@ -62,7 +62,7 @@ class KeyOwners:
         """Like :meth:`find`, but return each key's error in place of its owner."""
         by_group: dict[GroupId, list[UniqueKey]] = {}
         for key in sorted(set(keys)):
-            group = group_of(partition_of_key(key, self._partition_count))
+            group = group_of(partition_of_key(key, self._partitions))
             by_group.setdefault(group, []).append(key)
         found = await asyncio.gather(
             *(self._find_at(group, ones, deadline) for group, ones in by_group.items()),

@@ -141,7 +141,7 @@ class IntentResolver:
         return await self._deletion.delete_edges(home, transaction, record.detach, record.commit)
 
     def _mark_finished(self, resolved: Sequence[Committed]) -> None:
-        replicas, now = self._router.host.replicas, asyncio.get_running_loop().time()
+        replicas, now = self._router.replicas, asyncio.get_running_loop().time()
         for home, transaction, _ in resolved:
             replica = replicas.get(home)
             if replica is not None and replica.evaluation is not None:

@@ -180,7 +180,7 @@ class TwoPhaseCommit:
 
         This is backpressure: a client's next large transaction does not add to these intents.
         """
-        key, replicas = keys.record(transaction.home, transaction.id), self._router.host.replicas
+        key, replicas = keys.record(transaction.home, transaction.id), self._router.replicas
         while (replica := replicas.get(transaction.home)) and key in replica.records:
             if not self._router.may_try_again(deadline):
                 return
@@ -240,7 +240,8 @@ class TwoPhaseCommit:
             for group in transaction.remote:
                 node = leaders[group]
                 if node is None:
-                    transaction.fail(NoLeader(f"no leader is known for partition {group - 1}"))
+                    title = self._router.partitions.title_of(group)
+                    transaction.fail(NoLeader(f"no leader is known for {title}"))
                     break
                 transaction.holding.add(group)
                 by_node.setdefault(node, []).append((transaction, transaction.item_for(group)))

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId, Partition, group_of
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.values import encode_message
@@ -36,8 +37,8 @@ class ReadSplit(NamedTuple):
 class UnlockedReads:
     """Splits read sets, and accounts for the room that they take in this server's rounds."""
 
-    def __init__(self, partition_count: int) -> None:
-        self._partition_count = partition_count
+    def __init__(self, partitions: Partitions) -> None:
+        self._partitions = partitions
         self._listed_bytes = 0
 
     def split(self, item: TransactionItem, written: Iterable[Partition]) -> ReadSplit:
@@ -50,9 +51,7 @@ class UnlockedReads:
         size = _listed_bytes(pair for pair in item.read_set if pair[0] not in locked)
         if self._listed_bytes + size > LISTED_BYTES_MAX:
             locked.update(listed)
-        others = [
-            partition for partition in range(self._partition_count) if partition not in locked
-        ]
+        others = [partition for partition in self._partitions if partition not in locked]
         others.sort(key=listed.__contains__)  # a round sends adjacent equal read sets once
         return ReadSplit(
             [(partition, listed.get(partition, item.predicates)) for partition in sorted(locked)],

@@ -104,7 +104,6 @@ class Reads:
         self.indexes = indexes
         self.steady_s = steady_s
         self.partitions = router.partitions
-        self.partition_count = router.partitions.count
         self._leaders = leaders
         self._router = router
         self._clock = clock

@@ -17,9 +17,10 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Random
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import Digest, partition_of
+from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.vertex_placement import StickyPlacement
 from cluster_core.errors import KotobaError, TooLarge
 from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
@@ -109,13 +110,13 @@ class Assembler:
         self,
         placement: StickyPlacement,
         limits: LimitConfig,
-        partition_count: int,
+        partitions: Partitions,
         random: Random,
         locate: Locate,
     ) -> None:
         self._placement = placement
         self._limits = limits
-        self._partition_count = partition_count
+        self._partitions = partitions
         self._random = random
         self._locate = locate
 
@@ -151,7 +152,7 @@ class Assembler:
 
     def named(self, key: str, principal: str, fingerprint: bytes) -> TransactionItem:
         """Return an item without operations for an Idempotency-Key, which determines its home."""
-        home = keyed_partition(principal, key, 0, self._partition_count)
+        home = keyed_partition(principal, key, 0, self._partitions)
         return TransactionItem(home, [], request_name(principal, key), fingerprint)
 
     def unfolded(
@@ -227,7 +228,7 @@ class Assembler:
                     with _Indexed(index):
                         made = self._create(operation, index, common, key, principal)
                         for _ in range(taken.get(index, 0)):
-                            made = renamed(operation, made.nonce, self._partition_count)
+                            made = renamed(operation, made.nonce, self._partitions)
                     await time_slice.spend(work_of(operation))
                 digests.append(_entity_of(operation, made))
                 resolved.append((index, operation, made))
@@ -237,11 +238,11 @@ class Assembler:
 
     def _common_partition(self, key: str | None, principal: str) -> int:
         """Choose the partition for this transaction's new vertices."""
-        count = self._partition_count
+        partitions = self._partitions
         if key is not None:
-            return keyed_partition(principal, key, 0, count)
+            return keyed_partition(principal, key, 0, partitions)
         own = self._placement.partition()
-        return partition_of(self._random.randbytes(8), count) if own is None else own
+        return partitions.of(self._random.randbytes(8)) if own is None else own
 
     def _create(
         self,
@@ -252,14 +253,14 @@ class Assembler:
         principal: str,
     ) -> Creation:
         """Choose a creation's nonce and build its block. Raises TooLarge."""
-        count = self._partition_count
+        partitions = self._partitions
         check_operation(operation, self._limits, f"operations.{index}")
         if key is not None:
-            made = place_creation(operation, principal, key, index, count, partition=common)
+            made = place_creation(operation, principal, key, index, partitions, partition=common)
         elif isinstance(operation, CreateNode):
-            made = place_among(operation, (common,), self._random.randbytes(16), count)
+            made = place_among(operation, (common,), self._random.randbytes(16), partitions)
         else:
-            made = create(operation, self._random.randbytes(16), count)
+            made = create(operation, self._random.randbytes(16), partitions)
         check_size(made.block, self._limits)
         return made
 
@@ -301,7 +302,7 @@ class Assembler:
         return placed
 
     def _partition_of(self, digest: Digest) -> int:
-        return partition_of(digest, self._partition_count)
+        return self._partitions.of(digest)
 
 
 def created_once(result: TransactionResult) -> TransactionResult:

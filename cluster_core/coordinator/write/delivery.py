@@ -90,13 +90,12 @@ class Delivery:
         executor: Executor,
         atomic: AtomicExecutor,
         bundles: Bundles,
-        partition_count: int,
     ) -> None:
         self._router = router
         self._executor = executor
         self._atomic = atomic
         self._bundles = bundles
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         self._paged = PagedItems(router.rpc)
         router.rpc.handle("execute", self._serve_execute)
         router.rpc.handle("transact", self._serve_transact)
@@ -104,7 +103,7 @@ class Delivery:
     async def one(self, item: Item, eventual: bool, deadline: float) -> OperationResult:
         """Execute one item. The first attempt takes a fast path if this server is the leader."""
         unsure = False
-        replica = self._router.host.replicas.get(group_of(item.partition))
+        replica = self._router.replicas.get(group_of(item.partition))
         if replica is not None and replica.evaluation is not None:
             try:
                 return await self._executor.execute_one(item, deadline, durable_here=eventual)
@@ -219,7 +218,7 @@ class Delivery:
         if not isinstance(outcome, NameTaken):
             return item
         assert isinstance(item.operation, CreateNode | CreateEdge)
-        made = renamed(item.operation, item.nonce, self._partition_count)
+        made = renamed(item.operation, item.nonce, self._partitions)
         if not item.block:
             return msgspec.structs.replace(item, nonce=made.nonce)
         return msgspec.structs.replace(item, nonce=made.nonce, digest=made.digest, block=made.block)

@@ -13,8 +13,8 @@ from typing import Final
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import RAFT, Engine
-from cluster_core.common.types import partition_of
 from cluster_core.coordinator.write.assembly import Locate, created_once, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.errors import IdempotencyKeyReused, KotobaError
@@ -52,7 +52,7 @@ class Format1Requests:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
+        partitions: Partitions,
         delivery: Delivery,
         locate: Locate,
     ) -> None:
@@ -60,7 +60,7 @@ class Format1Requests:
         retention = first_of_ms(config.replication.dedupe_retention_ms)
         self._expiry = 0 if migrated_at is None else int.from_bytes(migrated_at) + retention
         self._clock = clock
-        self._partition_count = partition_count
+        self._partitions = partitions
         self._delivery = delivery
         self._locate = locate
         self._turns = asyncio.Semaphore(_LOOKUPS_AT_ONCE)
@@ -123,7 +123,7 @@ class Format1Requests:
             return False
 
         partitions = {
-            keyed_partition(principal, key, index, self._partition_count)
+            keyed_partition(principal, key, index, self._partitions)
             for index, one in enumerate(operations)
             if isinstance(one.operation, CreateNode)
         }
@@ -151,15 +151,15 @@ class Format1Requests:
     ) -> int | None:
         """The partition in which format 1 executed an operation; None for an unknown edge."""
         if isinstance(operation, CreateNode):
-            return keyed_partition(principal, key, 0, self._partition_count)
+            return keyed_partition(principal, key, 0, self._partitions)
         if isinstance(operation, CreateEdge):
-            return partition_of(operation.source, self._partition_count)
-        home = home_partition(operation, None, self._partition_count)
+            return self._partitions.of(operation.source)
+        home = home_partition(operation, None, self._partitions)
         if home is not None:
             return home
         async with self._turns:
             source = (await self._locate([operation.digest], deadline)).get(operation.digest)
-        return None if source is None else partition_of(source, self._partition_count)
+        return None if source is None else self._partitions.of(source)
 
     async def _recall(
         self, partition: int, name: bytes, content: bytes, deadline: float

@@ -17,6 +17,7 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN, Found
@@ -114,14 +115,14 @@ class Merges:
         owners: KeyOwners,
         delivery: Delivery,
         limits: LimitConfig,
-        partition_count: int,
+        partitions: Partitions,
         random: Random,
     ) -> None:
         self._indexes = indexes
         self.owners = owners
         self._delivery = delivery
         self.limits = limits
-        self._partition_count = partition_count
+        self._partitions = partitions
         self._random = random
 
     async def each(
@@ -215,9 +216,9 @@ class Merges:
 
     def _creation(self, merge: MergeNode, key: UniqueKey) -> Item:
         """Create the vertex in its key's partition, so that both writes are one log entry."""
-        creation, there = node_creation(merge), partition_of_key(key, self._partition_count)
+        creation, there = node_creation(merge), partition_of_key(key, self._partitions)
         nonce = self._random.randbytes(NONCE_BYTES)
-        made = place_among(creation, (there,), nonce, self._partition_count)
+        made = place_among(creation, (there,), nonce, self._partitions)
         check_size(made.block, self.limits)
         found = ((key, b""),)
         return Item(there, creation, made.nonce, digest=made.digest, block=made.block, found=found)
@@ -225,7 +226,7 @@ class Merges:
     def _placed(self, operation: Operation, found: list[tuple[UniqueKey, Digest]]) -> Item:
         is_creation = isinstance(operation, CreateNode | CreateEdge)
         nonce = self._random.randbytes(NONCE_BYTES) if is_creation else b""
-        home = home_partition(operation, nonce, self._partition_count)
+        home = home_partition(operation, nonce, self._partitions)
         if home is None:
             why = "is required if a node is identified by a key"
             raise invalid([{"where": "source_cid", "why": why}])

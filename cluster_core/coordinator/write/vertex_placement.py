@@ -23,8 +23,9 @@ from collections.abc import Collection
 from math import isqrt
 from typing import Final
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Random
-from cluster_core.common.types import group_of
+from cluster_core.common.types import group_of, partition_of_group
 from cluster_core.graph.requests.nonces import Creation, place_among, place_first
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.replication.router import Router
@@ -60,9 +61,10 @@ def window_of(creations: int) -> int:
     return max(2, isqrt(creations // 3))
 
 
-def packed_partitions(home: int, partition_count: int) -> frozenset[int]:
+def packed_partitions(home: int, partitions: Partitions) -> frozenset[int]:
     """Return the partitions of a packed batch whose key selects ``home``."""
-    return frozenset(range(home % _PACKED_STRIDE, partition_count, _PACKED_STRIDE))
+    packed = range(partitions.relative(home) % _PACKED_STRIDE, partitions.count, _PACKED_STRIDE)
+    return frozenset(map(partitions.absolute, packed))
 
 
 class _Window:
@@ -104,7 +106,8 @@ class _Run:
         """Count one creation and return the partitions led here, the run's partition first."""
         if not self._left or not self.partitions or not self._is_led(self.partitions[0]):
             self._turn += 1
-            self.partitions = _turned([group - 1 for group in self._router.led_here()], self._turn)
+            led = list(map(partition_of_group, self._router.led_here()))
+            self.partitions = _turned(led, self._turn)
             self._left = min(RUN_MAX, 1 + self._placed // RUN_SHARE)
         self._left -= 1
         self._placed += 1
@@ -123,9 +126,9 @@ def _turned(partitions: list[int], turn: int) -> list[int]:
 class StickyPlacement:
     """Chooses the partitions of new vertices that have no Idempotency-Key."""
 
-    def __init__(self, router: Router, partition_count: int, random: Random) -> None:
+    def __init__(self, router: Router, random: Random) -> None:
         self._router = router
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         self._random = random
         self._here = _Run(router, random)
         self._anywhere = _Window(random)
@@ -135,13 +138,13 @@ class StickyPlacement:
         partitions = self._here.next()
         if not partitions:
             return None
-        return place_first(operation, partitions, self._random.randbytes(16), self._partition_count)
+        return place_first(operation, partitions, self._random.randbytes(16), self._partitions)
 
     def place_in(self, partitions: Collection[int], operation: CreateNode) -> Creation | None:
         """Place a vertex in one of ``partitions``, or return None if that is empty."""
         if not partitions:
             return None
-        return place_among(operation, partitions, self._random.randbytes(16), self._partition_count)
+        return place_among(operation, partitions, self._random.randbytes(16), self._partitions)
 
     def for_batch(self, creations: int) -> frozenset[int]:
         """Return the partitions for a batch of this size. Empty if no leader is known."""
@@ -156,7 +159,7 @@ class StickyPlacement:
     def _by_leader(self) -> list[int]:
         """Return the partitions that have a leader, grouped by leader."""
         found = []
-        for partition in range(self._partition_count):
+        for partition in self._partitions:
             leader = self._router.ready_leader(group_of(partition))
             if leader is not None:
                 found.append((leader, partition))

@@ -18,7 +18,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Random
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import Digest, NodeId, group_of, name_of, partition_of
+from cluster_core.common.types import Digest, NodeId, group_of, name_of
 from cluster_core.coordinator.write.assembly import Assembler, created_once, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import (
     OBSTACLES,
@@ -132,7 +132,6 @@ class Writes:
         router: Router,
         delivery: Delivery,
         config: ClusterConfig,
-        partition_count: int,
         random: Random,
         locate: LocateEdges,
         address_of: Callable[[NodeId], str],
@@ -148,12 +147,14 @@ class Writes:
         self._delivery = delivery
         self._config = config
         self._limits = config.limits
-        self._partition_count = partition_count
+        self._partitions = router.partitions
         self._random = random
         self._locate = locate
         self._address_of = address_of
-        self._placement = StickyPlacement(router, partition_count, random)
-        self._assembler = Assembler(self._placement, config.limits, partition_count, random, locate)
+        self._placement = StickyPlacement(router, random)
+        self._assembler = Assembler(
+            self._placement, config.limits, router.partitions, random, locate
+        )
         self._inflight = 0
 
     async def operation(
@@ -297,7 +298,7 @@ class Writes:
             )
             with suppress(IdempotencyKeyReused):
                 await self._delivery.transaction(asked, deadline)
-                packed = packed_partitions(asked.partition, self._partition_count)
+                packed = packed_partitions(asked.partition, self._partitions)
                 return origin._replace(packed=packed)
         asked = self._assembler.named(key, principal, fingerprint_of_batch(content_hash))
         await self._delivery.transaction(asked, deadline)
@@ -572,9 +573,7 @@ class Writes:
         principal, key, batch, fingerprint, packed = origin
         if packed and key is not None and isinstance(operation, CreateNode):
             nonce = entity_nonce(principal, key, index, 0)
-            return self._created(
-                operation, place_among(operation, packed, nonce, self._partition_count)
-            )
+            return self._created(operation, place_among(operation, packed, nonce, self._partitions))
         if key is None and isinstance(operation, CreateNode):
             made = self._placement.place_in(partitions, operation)
             if made is not None:
@@ -583,10 +582,10 @@ class Writes:
             alone = self._item(operation)
             return None if alone is None else _answered(alone, origin, index)
         if isinstance(operation, CreateEdge):  # the leader builds the block
-            home = partition_of(operation.source, self._partition_count)
+            home = self._partitions.of(operation.source)
             nonce = entity_nonce(principal, key, index, 0)
             return Item(home, operation, nonce, fingerprint=fingerprint, batch=batch)
-        made = place_creation(operation, principal, key, index, self._partition_count)
+        made = place_creation(operation, principal, key, index, self._partitions)
         item = self._created(operation, made)
         return msgspec.structs.replace(item, fingerprint=fingerprint, batch=batch)
 
@@ -597,7 +596,7 @@ class Writes:
         if not isinstance(operation, CreateNode):
             return self._item(operation, nonce)
         if key is not None:
-            made = place_creation(operation, principal, key, 0, self._partition_count)
+            made = place_creation(operation, principal, key, 0, self._partitions)
             check_size(made.block, self._limits)
             name, content_hash = request_name(principal, key), fingerprint(operation)
             return Item(made.partition, operation, made.nonce, name, content_hash)
@@ -614,7 +613,7 @@ class Writes:
         """
         nonce = None
         if isinstance(operation, CreateEdge):
-            made = place_creation(operation, principal, key, 0, self._partition_count)
+            made = place_creation(operation, principal, key, 0, self._partitions)
             check_size(made.block, self._limits)
             nonce = made.nonce
         asked = self._assembler.named(key, principal, fingerprint(operation))
@@ -631,7 +630,7 @@ class Writes:
         """Give the operation its nonce and partition. Return None if its edge must be located."""
         if isinstance(operation, CreateNode | CreateEdge):
             nonce = nonce or self._random.randbytes(16)
-        partition = home_partition(operation, nonce, self._partition_count)
+        partition = home_partition(operation, nonce, self._partitions)
         return None if partition is None else Item(partition, operation, nonce or b"")
 
     async def _delivered(self, item: Item, eventual: bool, deadline: float) -> OperationResult:
@@ -689,7 +688,8 @@ class Writes:
             extra: dict[str, Any] = {"leader": leader}
             if item.nonce:
                 extra["nonce"] = item.nonce.hex()
-            raise NotLeader(f"{name_of(node)} leads partition {item.partition}", **extra)
+            partition = self._partitions.relative(item.partition)
+            raise NotLeader(f"{name_of(node)} leads partition {partition}", **extra)
 
 
 @contextmanager

@@ -10,7 +10,8 @@ from __future__ import annotations
 from hashlib import sha256
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import Digest, id_of, partition_of, partition_of_group
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import Digest, id_of, partition_of_group
 from cluster_core.errors import InternalError, TooLarge
 from cluster_core.graph.evaluation.duplicate_edges import require_no_duplicate
 from cluster_core.graph.evaluation.edge_keys import keys_of_edge, owner_of_edge
@@ -69,7 +70,7 @@ def decompose(
     operation: Operation,
     view: View,
     nonce: bytes | None,
-    partition_count: int,
+    partitions: Partitions,
     limits: LimitConfig,
     *,
     in_transaction: bool = False,
@@ -85,59 +86,59 @@ def decompose(
     home = partition_of_group(view.group)
     match operation:
         case CreateNode():
-            made = _create_at(home, operation, nonce, partition_count)
+            made = _create_at(home, operation, nonce, partitions)
             check_size(made.block, limits)
-            return _create_node(operation, view, made, partition_count)
+            return _create_node(operation, view, made, partitions)
         case CreateEdge():
-            made = _create_at(home, operation, nonce, partition_count)
+            made = _create_at(home, operation, nonce, partitions)
             check_size(made.block, limits)
             if operation.only and not in_transaction:
                 require_no_duplicate(view, operation)  # fail before any participant prepares
-            return _create_edge(operation, view, made, partition_count)
+            return _create_edge(operation, view, made, partitions)
         case UpdateNode(digest, properties, labels, if_version, added):
             before = keys_of(view, digest)
             after = keys_after(view, digest, properties, labels, added)
             moves = tuple(sorted(before ^ after))
             change = ChangeVertex(digest, properties, labels, if_version, moves, added)
-            return [(home, change), *changes_of_keys(digest, before, after, partition_count)]
+            return [(home, change), *changes_of_keys(digest, before, after, partitions)]
         case UpdateEdge():
-            return _update_edge(operation, view, partition_count)
+            return _update_edge(operation, view, partitions)
         case DeleteEdge(digest, _, if_version):
-            return _delete_edge(view, digest, if_version, partition_count)
+            return _delete_edge(view, digest, if_version, partitions)
         case DeleteNode(digest, detach, if_version):
             before = keys_of(view, digest)
             moves = tuple(sorted(before))
             if detach:
-                parts = _detach(view, operation, moves, partition_count, limits, in_transaction)
+                parts = _detach(view, operation, moves, partitions, limits, in_transaction)
             else:
                 parts = [(home, DropVertex(digest, if_version, moves=moves))]
-            return [*parts, *changes_of_keys(digest, before, set(), partition_count)]
+            return [*parts, *changes_of_keys(digest, before, set(), partitions)]
 
 
 def _create_at(
-    home: int, operation: CreateNode | CreateEdge, nonce: bytes | None, partition_count: int
+    home: int, operation: CreateNode | CreateEdge, nonce: bytes | None, partitions: Partitions
 ) -> Creation:
     """Rebuild the creation from its nonce, and check that it belongs to this partition."""
     if nonce is not None and len(nonce) == NONCE_BYTES:
-        made = create(operation, nonce, partition_count)
+        made = create(operation, nonce, partitions)
         if made.partition == home:
             return made
     raise InternalError(f"a creation was routed to the wrong partition, {home}")
 
 
 def _create_node(
-    operation: CreateNode, view: View, made: Creation, partition_count: int
+    operation: CreateNode, view: View, made: Creation, partitions: Partitions
 ) -> list[Placed]:
     labels, digest, indexes = tuple(sorted(set(operation.labels))), made.digest, view.unique_indexes
     taken = unique_keys(indexes, labels, operation.properties) if indexes else set()
     if not taken or _was_created(view, digest):
         return [(made.partition, PutVertex(digest, labels, made.block))]
     put = PutVertex(digest, labels, made.block, tuple(sorted(taken)))
-    return [(made.partition, put), *changes_of_keys(digest, set(), taken, partition_count)]
+    return [(made.partition, put), *changes_of_keys(digest, set(), taken, partitions)]
 
 
 def _create_edge(
-    operation: CreateEdge, view: View, made: Creation, partition_count: int
+    operation: CreateEdge, view: View, made: Creation, partitions: Partitions
 ) -> list[Placed]:
     home = made.partition
     label, source, target = operation.label, operation.source, operation.target
@@ -151,15 +152,13 @@ def _create_edge(
     if known:
         return [(home, out_half)]
     in_half = PutEdgeIn(made.digest, label, source, target)
-    parts: list[Placed] = [(home, out_half), (partition_of(target, partition_count), in_half)]
+    parts: list[Placed] = [(home, out_half), (partitions.of(target), in_half)]
     if moves:
-        parts += changes_of_keys(
-            edge_owner(made.digest, source), set(), set(moves), partition_count
-        )
+        parts += changes_of_keys(edge_owner(made.digest, source), set(), set(moves), partitions)
     return parts
 
 
-def _update_edge(operation: UpdateEdge, view: View, partition_count: int) -> list[Placed]:
+def _update_edge(operation: UpdateEdge, view: View, partitions: Partitions) -> list[Placed]:
     digest, properties = operation.digest, operation.properties
     found = view.newest(keys.entity(view.group, digest)) if view.edge_indexes else None
     record = b"" if found is None else found[1]
@@ -168,7 +167,7 @@ def _update_edge(operation: UpdateEdge, view: View, partition_count: int) -> lis
     change = ChangeEdge(digest, properties, operation.if_version, operation.having, moves=moves)
     parts: list[Placed] = [(partition_of_group(view.group), change)]
     if moves:
-        parts += changes_of_keys(owner_of_edge(digest, record), before, after, partition_count)
+        parts += changes_of_keys(owner_of_edge(digest, record), before, after, partitions)
     return parts
 
 
@@ -177,7 +176,7 @@ def _was_created(view: View, entity: Digest) -> bool:
 
 
 def _delete_edge(
-    view: View, digest: Digest, if_version: Digest | None, partition_count: int
+    view: View, digest: Digest, if_version: Digest | None, partitions: Partitions
 ) -> list[Placed]:
     home = partition_of_group(view.group)
     found = view.newest(keys.entity(view.group, digest))
@@ -186,9 +185,9 @@ def _delete_edge(
     (label,), (source, target) = record_labels(found[1]), edge_ends(found[1])
     return [
         (home, DropEdge(digest, label, source, target, if_version)),
-        (partition_of(target, partition_count), DropEdgeIn(digest, label, source, target)),
+        (partitions.of(target), DropEdgeIn(digest, label, source, target)),
         *changes_of_keys(
-            edge_owner(digest, source), keys_of_edge(view, found[1]), set(), partition_count
+            edge_owner(digest, source), keys_of_edge(view, found[1]), set(), partitions
         ),
     ]
 
@@ -197,7 +196,7 @@ def _detach(
     view: View,
     operation: DeleteNode,
     moves: tuple[UniqueKey, ...],
-    partition_count: int,
+    partitions: Partitions,
     limits: LimitConfig,
     in_transaction: bool,
 ) -> list[Placed]:
@@ -213,9 +212,7 @@ def _detach(
         if step == bound:
             raise too_many_edges(name, bound)
         return [(home, DropVertex(digest, if_version, chunked=True, moves=moves))] + [
-            (partition, HoldEdges(digest))
-            for partition in range(partition_count)
-            if partition != home
+            (partition, HoldEdges(digest)) for partition in partitions if partition != home
         ]
     adjacency = adjacency_digest(out, into)
     parts: list[Placed] = [(home, DropVertex(digest, if_version, adjacency, moves=moves))]
@@ -223,13 +220,13 @@ def _detach(
         label, target, edge = keys.split_adjacency(key)
         parts.append((home, DropEdge(edge, label, digest, target, detached=True)))
         drop_in = DropEdgeIn(edge, label, digest, target)
-        parts.append((partition_of(target, partition_count), drop_in))
+        parts.append((partitions.of(target), drop_in))
     for key in into:
         label, source, edge = keys.split_adjacency(key)
         if source == id_of(digest):
             continue  # a self-loop is in both lists and was handled above
         drop = DropEdge(edge, label, source, digest, detached=True)
-        parts.append((partition_of(source, partition_count), drop))
+        parts.append((partitions.of(source), drop))
         parts.append((home, DropEdgeIn(edge, label, source, digest)))
     return parts
 

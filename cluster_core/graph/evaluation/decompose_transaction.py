@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     Digest,
     GroupId,
@@ -126,7 +127,7 @@ class FetchedState(msgspec.Struct, array_like=True, frozen=True):
 
 def wanted(
     operations: Iterable[PlacedOperation],
-    partition_count: int,
+    partitions: Partitions,
     indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
     edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
     *,
@@ -161,7 +162,7 @@ def wanted(
                     want(one.partition).detached.append(digest)
             case CreateNode() | CreateEdge() as creation:
                 if again or _may_have_keys(creation, indexes, edge_indexes):
-                    made = create(creation, one.nonce, partition_count)
+                    made = create(creation, one.nonce, partitions)
                     want(one.partition).entities.append(made.digest)
     named = sorted(labels)
     return [msgspec.structs.replace(one, labels=named) for one in by_group.values()]
@@ -283,21 +284,21 @@ class _FetchedView:
 def decompose_transaction(
     operations: Iterable[PlacedOperation],
     shown: dict[GroupId, FetchedState],
-    partition_count: int,
+    partitions: Partitions,
     limits: LimitConfig,
 ) -> list[tuple[int, int, Part]]:
     """Return ``(operation index, partition, part)`` triples in operation order.
 
     ``shown`` holds the state that :func:`wanted` listed. Errors carry the operation's ``index``.
     """
-    each = decompose_each(operations, shown, partition_count, limits)
+    each = decompose_each(operations, shown, partitions, limits)
     return combine_parts([part for parts in each for part in parts])
 
 
 def decompose_each(
     operations: Iterable[PlacedOperation],
     shown: dict[GroupId, FetchedState],
-    partition_count: int,
+    partitions: Partitions,
     limits: LimitConfig,
 ) -> Iterator[list[tuple[int, int, Part]]]:
     """Yield the parts one operation at a time, so that the caller can pause.
@@ -321,7 +322,7 @@ def decompose_each(
                 one.operation,
                 view,
                 nonce,
-                partition_count,
+                partitions,
                 limits,
                 in_transaction=True,
             )
@@ -331,7 +332,7 @@ def decompose_each(
         if one.amends and isinstance(change := placed[0][1], ChangeVertex | ChangeEdge):
             placed[0] = (one.partition, msgspec.structs.replace(change, amends=True))
         for key, owner in one.found:
-            home = partition_of_key(key, partition_count)
+            home = partition_of_key(key, partitions)
             parts.append((one.index, home, KeepKey(key, owner)))
         for partition, part in placed:
             view_of(partition).note(part)

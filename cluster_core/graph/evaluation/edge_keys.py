@@ -15,7 +15,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from cluster_core.common.types import ID_BYTES, Digest, id_of, partition_of
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import ID_BYTES, Digest, id_of
 from cluster_core.errors import Conflict, ConstraintViolated
 from cluster_core.graph.evaluation.parts import ChangeEdge, ChangeKey, LacksKey, Part, PutEdge, View
 from cluster_core.graph.indexes.definitions import IndexDefinition
@@ -81,7 +82,7 @@ def claimed_by_edges(parts: Iterable[_Placed]) -> list[UniqueKey]:
 
 
 def displace_owners(
-    parts: Sequence[_Placed], owners: Mapping[UniqueKey, bytes], partition_count: int
+    parts: Sequence[_Placed], owners: Mapping[UniqueKey, bytes], partitions: Partitions
 ) -> list[_Placed]:
     """Return ``parts``, changed to take their keys from these ``owners`` if those lack them.
 
@@ -94,7 +95,7 @@ def displace_owners(
         if isinstance(part, ChangeKey) and owner and owner not in (part.taker, *part.givers):
             givers = (*part.givers, owner)
             changed.append((index, partition, msgspec.structs.replace(part, givers=givers)))
-            home = partition_of(owner[ID_BYTES:], partition_count)
+            home = partitions.of(owner[ID_BYTES:])
             proofs.append((index, home, LacksKey(id_of(owner), part.key)))
         else:
             changed.append((index, partition, part))

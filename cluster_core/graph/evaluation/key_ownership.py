@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import AlreadyExists, Conflict, KeyMoved
 from cluster_core.graph.evaluation.edge_keys import require_lacks_key
@@ -94,12 +95,12 @@ def keys_after(
 
 
 def changes_of_keys(
-    owner: bytes, before: set[UniqueKey], after: set[UniqueKey], partition_count: int
+    owner: bytes, before: set[UniqueKey], after: set[UniqueKey], partitions: Partitions
 ) -> list[tuple[int, Part]]:
     """Return a (partition, part) pair for each key that ``owner`` loses or gains."""
     given = [ChangeKey(key, (owner,)) for key in sorted(before - after)]
     taken = [ChangeKey(key, (), owner) for key in sorted(after - before)]
-    return [(partition_of_key(part.key, partition_count), part) for part in given + taken]
+    return [(partition_of_key(part.key, partitions), part) for part in given + taken]
 
 
 # Evaluation

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     ID_BYTES,
     Digest,
@@ -20,7 +21,6 @@ from cluster_core.common.types import (
     Partition,
     Timestamp,
     group_of,
-    partition_of,
     partition_of_group,
 )
 from cluster_core.errors import AlreadyExists, NameTaken
@@ -71,7 +71,7 @@ class WriteSetBuilder:
         since: Timestamp,
         indexes: Indexes,
         unique_indexes: UniqueIndexes,
-        partition_count: int,
+        partitions: Partitions,
         entities_max: int = ENTITIES_MAX,
         edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
     ) -> None:
@@ -81,10 +81,10 @@ class WriteSetBuilder:
         self._indexes = indexes
         self._unique_indexes = unique_indexes
         self._edge_indexes = edge_indexes
-        self._partition_count = partition_count
+        self._partitions = partitions
         self._entities_max = min(entities_max, ENTITIES_MAX)
         self._open: dict[Partition, _Open] = {}
-        self._room = [0] * partition_count
+        self._room = dict.fromkeys(partitions, 0)
         self._created: set[bytes] = set()
         self._deleted_halves: defaultdict[EntityId, int] = defaultdict(int)
         self._givers: defaultdict[UniqueKey, list[Digest]] = defaultdict(list)
@@ -268,7 +268,7 @@ class WriteSetBuilder:
 
     def _beside(self, name: bytes) -> _Open:
         """Make room for one more entity in the partition of a vertex, or of a unique key's lock."""
-        partition = partition_of(name, self._partition_count)
+        partition = self._partitions.of(name)
         if self._room[partition] <= 0:
             self._room[partition] = self._entities_max
             write_set, group = WriteSet(self._since), group_of(partition)

@@ -14,6 +14,7 @@ partition than the record.
 
 from __future__ import annotations
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     Digest,
     EntityId,
@@ -22,7 +23,6 @@ from cluster_core.common.types import (
     Timestamp,
     group_of,
     id_of,
-    partition_of,
 )
 from cluster_core.graph.indexes.definitions import PRESENT, Indexes, entry_keys
 from cluster_core.graph.indexes.unique import (
@@ -65,21 +65,21 @@ def edge_pairs(
     source: Name,
     target: Name,
     written: Timestamp,
-    partition_count: int,
+    partitions: Partitions,
     *,
     lives: bool,
 ) -> list[Pair]:
     """Return the adjacency entries at both ends of an edge created or deleted at ``written``."""
-    out, back = edge_keys(edge, label, source, target, partition_count)
+    out, back = edge_keys(edge, label, source, target, partitions)
     time, value = keys.versioned(b"", written), PRESENT if lives else b""
     return [(out + time, value), (back + time, value)]
 
 
 def edge_keys(
-    edge: Name, label: str, source: Name, target: Name, partition_count: int
+    edge: Name, label: str, source: Name, target: Name, partitions: Partitions
 ) -> tuple[bytes, bytes]:
     """Return the OUT and IN keys of an edge, without timestamps."""
-    near, far = (group_of(partition_of(end, partition_count)) for end in (source, target))
+    near, far = (partitions.group_of(end) for end in (source, target))
     return (
         keys.out_edge(near, source, label, target, edge),
         keys.in_edge(far, target, label, source, edge),
@@ -92,7 +92,7 @@ def entries_of(
     record: bytes,
     indexes: Indexes,
     unique: UniqueIndexes,
-    partition_count: int,
+    partitions: Partitions,
     edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
 ) -> list[Pair]:
     """Return a version's label, property and unique index entries, without timestamps.
@@ -109,7 +109,7 @@ def entries_of(
         ends = edge_ends(record)
         owner = edge_owner(entity, ends[0]) if ends else record_entity(entity, record)
         pairs += [
-            (keys.unique(group_of(partition_of_key(key, partition_count)), key), owner)
+            (keys.unique(group_of(partition_of_key(key, partitions)), key), owner)
             for key in sorted(unique_keys(unique, labels, properties))
         ]
     return pairs

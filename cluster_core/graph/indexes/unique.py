@@ -23,7 +23,8 @@ from hashlib import sha256
 from types import MappingProxyType
 from typing import Final, TypeVar
 
-from cluster_core.common.types import ID_BYTES, EntityId, Name, partition_of
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import ID_BYTES, EntityId, Name
 from cluster_core.graph.indexes.definitions import IndexDefinition, Indexes, is_enforced, maintained
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.values import Value, value_to_json
@@ -166,5 +167,5 @@ def lock_of(key: UniqueKey) -> EntityId:
     return key[_INDEX_BYTES : _INDEX_BYTES + ID_BYTES]
 
 
-def partition_of_key(key: UniqueKey, partition_count: int) -> int:
-    return partition_of(key[_INDEX_BYTES:], partition_count)
+def partition_of_key(key: UniqueKey, partitions: Partitions) -> int:
+    return partitions.of(key[_INDEX_BYTES:])

@@ -38,6 +38,7 @@ from typing import Any, Final
 from cbor2 import CBORTag, dumps, loads
 from libipld import decode_dag_cbor, encode_dag_cbor
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest
 from cluster_core.graph.model.cid import PREFIX
 from cluster_core.graph.model.float_lists import is_float_list
@@ -124,17 +125,18 @@ def first_node_block(labels: Iterable[str], properties: dict[str, Value], nonce:
     )
 
 
-def steer(block: bytes, partitions: Container[int], partition_count: int) -> tuple[bytes, Digest]:
-    """Vary the end of the nonce until a vertex's first block hashes into one of ``partitions``.
+def steer(block: bytes, wanted: Container[int], partitions: Partitions) -> tuple[bytes, Digest]:
+    """Vary the end of the nonce until a vertex's first block hashes into a ``wanted`` partition.
 
     Returns the block and its digest. An attempt takes 0.6 µs, nearly all of it hashing.
     """
     tried, last = bytearray(block), NODE_NONCE.stop - 1
+    first, count = partitions.first, partitions.count
     for turn in range(1 << 24):
         for byte in range(256):
             tried[last] = byte
             digest = sha256(tried).digest()
-            if _read_id(digest)[0] % partition_count in partitions:
+            if first + _read_id(digest)[0] % count in wanted:
                 return bytes(tried), digest
         tried[last - 3 : last] = turn.to_bytes(3, "big")
     raise AssertionError("there is no such partition")

@@ -14,7 +14,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.types import Digest, partition_of
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import Digest
 from cluster_core.graph.model.blocks import (
     NODE_NONCE,
     NONCE_BYTES,
@@ -54,32 +55,32 @@ class Creation(msgspec.Struct, frozen=True, gc=False):
     partition: int
 
 
-def create(operation: CreateNode | CreateEdge, nonce: bytes, partition_count: int) -> Creation:
+def create(operation: CreateNode | CreateEdge, nonce: bytes, partitions: Partitions) -> Creation:
     """Build the creation for ``operation`` and ``nonce``. An edge is stored with its source."""
     if isinstance(operation, CreateNode):
         block = first_node_block(operation.labels, operation.properties, nonce)
         digest = digest_of(block)
-        return Creation(nonce, block, digest, partition_of(digest, partition_count))
+        return Creation(nonce, block, digest, partitions.of(digest))
     source = operation.source
     block = first_edge_block(operation.label, source, operation.target, operation.properties, nonce)
-    return Creation(nonce, block, digest_of(block), partition_of(source, partition_count))
+    return Creation(nonce, block, digest_of(block), partitions.of(source))
 
 
-def renamed(operation: CreateNode | CreateEdge, nonce: bytes, partition_count: int) -> Creation:
+def renamed(operation: CreateNode | CreateEdge, nonce: bytes, partitions: Partitions) -> Creation:
     """Return the creation to try next after an id collision with ``nonce``.
 
     It stays in the same partition and is deterministic, so a retry that starts from the first nonce
     arrives at the same entity.
     """
-    home = create(operation, nonce, partition_count).partition
+    home = create(operation, nonce, partitions).partition
     while True:
         nonce = sha256(nonce).digest()[:NONCE_BYTES]
-        made = create(operation, nonce, partition_count)
+        made = create(operation, nonce, partitions)
         if made.partition == home:
             return made
 
 
-def home_partition(operation: Operation, nonce: bytes | None, partition_count: int) -> int | None:
+def home_partition(operation: Operation, nonce: bytes | None, partitions: Partitions) -> int | None:
     """Return the partition whose leader evaluates ``operation``, or None for an unlocated edge.
 
     ``nonce`` is required for a new vertex. A wrong ``source`` hint leads to the wrong partition,
@@ -87,12 +88,12 @@ def home_partition(operation: Operation, nonce: bytes | None, partition_count: i
     """
     if isinstance(operation, CreateNode):
         assert nonce is not None
-        return create(operation, nonce, partition_count).partition
+        return create(operation, nonce, partitions).partition
     if isinstance(operation, CreateEdge):
-        return partition_of(operation.source, partition_count)
+        return partitions.of(operation.source)
     if isinstance(operation, UpdateNode | DeleteNode):
-        return partition_of(operation.digest, partition_count)
-    return None if operation.source is None else partition_of(operation.source, partition_count)
+        return partitions.of(operation.digest)
+    return None if operation.source is None else partitions.of(operation.source)
 
 
 def entity_nonce(principal: str, idempotency_key: str, index: int, attempt: int) -> bytes:
@@ -107,9 +108,11 @@ def entity_nonce(principal: str, idempotency_key: str, index: int, attempt: int)
     return nonce
 
 
-def keyed_partition(principal: str, idempotency_key: str, index: int, partition_count: int) -> int:
+def keyed_partition(
+    principal: str, idempotency_key: str, index: int, partitions: Partitions
+) -> int:
     """Return the partition of a vertex created under an idempotency key."""
-    return partition_of(key_hash(principal, idempotency_key, index).digest(), partition_count)
+    return partitions.of(key_hash(principal, idempotency_key, index).digest())
 
 
 def place_creation(
@@ -117,7 +120,7 @@ def place_creation(
     principal: str,
     idempotency_key: str,
     index: int,
-    partition_count: int,
+    partitions: Partitions,
     *,
     partition: int | None = None,
 ) -> Creation:
@@ -126,24 +129,24 @@ def place_creation(
     A vertex goes to the partition that the key selects, or to ``partition``, which must also depend
     only on the key: a retry with a different body has to meet the first idempotency record. The
     nonce is the first of a fixed sequence that puts the digest there, which takes
-    ``partition_count`` attempts on average. The block is encoded once and the nonces are spliced
+    ``partitions.count`` attempts on average. The block is encoded once and the nonces are spliced
     in, at 1.5 µs each, or 0.1 ms with 64 partitions.
     """
     if isinstance(operation, CreateEdge):
         nonce = entity_nonce(principal, idempotency_key, index, 0)
-        return create(operation, nonce, partition_count)
+        return create(operation, nonce, partitions)
     seed = key_hash(principal, idempotency_key, index)
-    wanted = partition_of(seed.digest(), partition_count) if partition is None else partition
+    wanted = partitions.of(seed.digest()) if partition is None else partition
     blank = first_node_block(operation.labels, operation.properties, bytes(NONCE_BYTES))
     head, tail = blank[: NODE_NONCE.start], blank[NODE_NONCE.stop :]
-    attempt = 0
+    attempt, count, remainder = 0, partitions.count, partitions.relative(wanted)
     while True:
         hashing = seed.copy()
         hashing.update(attempt.to_bytes(8, "big"))
         nonce = hashing.digest()[:NONCE_BYTES]
         block = head + nonce + tail
         digest = digest_of(block)
-        if int.from_bytes(digest[:8], "big") % partition_count == wanted:
+        if int.from_bytes(digest[:8], "big") % count == remainder:
             return Creation(nonce, block, digest, wanted)
         attempt += 1
 
@@ -155,28 +158,28 @@ _SEARCH_BYTES_MAX: Final = 128 << 10
 
 
 def place_among(
-    operation: CreateNode, partitions: Collection[int], nonce: bytes, partition_count: int
+    operation: CreateNode, wanted: Collection[int], nonce: bytes, partitions: Partitions
 ) -> Creation:
-    """Place a vertex in one of ``partitions`` by varying the end of ``nonce``.
+    """Place a vertex in one of the ``wanted`` partitions by varying the end of ``nonce``.
 
-    Takes ``partition_count / len(partitions)`` attempts on average.
+    Takes ``partitions.count / len(wanted)`` attempts on average.
     """
     block = first_node_block(operation.labels, operation.properties, nonce)
-    return _search(block, partitions, partition_count)
+    return _search(block, wanted, partitions)
 
 
 def place_first(
-    operation: CreateNode, partitions: Sequence[int], nonce: bytes, partition_count: int
+    operation: CreateNode, wanted: Sequence[int], nonce: bytes, partitions: Partitions
 ) -> Creation:
-    """Like :func:`place_among`, but aim for the first of ``partitions``.
+    """Like :func:`place_among`, but aim for the first of ``wanted``.
 
     If a large block or many partitions make that too expensive, accept any of the first few.
     """
     block = first_node_block(operation.labels, operation.properties, nonce)
-    width = 1 + (len(block) + _TRY_BYTES) * partition_count // _SEARCH_BYTES_MAX
-    return _search(block, partitions[:width], partition_count)
+    width = 1 + (len(block) + _TRY_BYTES) * partitions.count // _SEARCH_BYTES_MAX
+    return _search(block, wanted[:width], partitions)
 
 
-def _search(block: bytes, partitions: Collection[int], partition_count: int) -> Creation:
-    block, digest = steer(block, partitions, partition_count)
-    return Creation(block[NODE_NONCE], block, digest, partition_of(digest, partition_count))
+def _search(block: bytes, wanted: Collection[int], partitions: Partitions) -> Creation:
+    block, digest = steer(block, wanted, partitions)
+    return Creation(block[NODE_NONCE], block, digest, partitions.of(digest))

@@ -108,6 +108,7 @@ class OperationResult(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The result of a successful operation. For a deletion, ``version`` is the deleted version.
 
     ``timestamp`` is the time of the write. It precedes the request if nothing changed.
+    ``partition`` is relative to the database, since clients see it and backups store it.
     """
 
     digest: Digest

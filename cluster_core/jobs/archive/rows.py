@@ -19,7 +19,8 @@ from cbor2 import loads
 from libipld import decode_dag_cbor
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import Digest, EntityId, Timestamp, partition_of
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import Digest, EntityId, Timestamp
 from cluster_core.errors import BackupDamaged, InvalidRequest, TooLarge
 from cluster_core.graph.model.blocks import (
     NONCE_BYTES,
@@ -140,9 +141,9 @@ def record_of(row: Row, kind: int) -> bytes:
     return next_record(kind, row.entity, row.version, row.created, row.block)
 
 
-def home_of(entity: Digest, ends: Ends | None, partition_count: int) -> int:
+def home_of(entity: Digest, ends: Ends | None, partitions: Partitions) -> int:
     """Return the partition that stores an entity's records. An edge is stored with its source."""
-    return partition_of(entity if ends is None else ends.source, partition_count)
+    return partitions.of(entity if ends is None else ends.source)
 
 
 def content_of(row: Row) -> Content:

@@ -17,6 +17,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.model.cid import cid_text
@@ -89,13 +90,13 @@ async def _take(
     graph: _Graph,
     on_rows: Callable[[int], None],
 ) -> None:
-    count, rows = manifest.partition_count, 0
-    sums = [0] * count
+    partitions, rows = Partitions(0, manifest.partition_count), 0
+    sums = [0] * partitions.count
     async with aclosing(_pages(repository, manifest)) as pages:
         async for page in pages:
             for row in page.rows:
                 ends = row.ends if row.version is None else content_of(row).ends
-                sums[home_of(row.entity, ends, count)] += sum_of((row,))
+                sums[home_of(row.entity, ends, partitions)] += sum_of((row,))
                 if row.written <= as_of:
                     graph.take(row, ends[1:] if ends else ())
             rows += len(page.rows)

@@ -84,10 +84,16 @@ class Backups:
         is_full: Callable[[], bool],
         publish: Callable[[EventType, NodeId, str], None],
     ) -> None:
-        self._count = initial_cluster.partition_count
-        self.pins = Pins(meta, router, clock, config, initial_cluster, is_full)
+        self._partitions = router.partitions
+        self.pins = Pins(meta, router, clock, config, initial_cluster.cluster_id, is_full)
         self._table = JobTable(
-            meta, self.pins, clock, config.backup, initial_cluster, self._look_at_jobs
+            meta,
+            self.pins,
+            clock,
+            config.backup,
+            initial_cluster.cluster_id,
+            router.partitions,
+            self._look_at_jobs,
         )
         self._context = RunnerContext(
             cluster_id=initial_cluster.cluster_id,
@@ -134,7 +140,7 @@ class Backups:
         return list(map(self._status, self._table.known()))
 
     def _status(self, job: BackupJob) -> BackupJobStatus:
-        return _job_status(job, self._count, self._context.clock.latest)
+        return _job_status(job, self._partitions.count, self._context.clock.latest)
 
     async def page(
         self,
@@ -147,12 +153,12 @@ class Backups:
         by_time: bool = False,
     ) -> ArchivePage:
         """See :meth:`~cluster_core.cluster.KotobaCluster.archive_page`."""
-        if not 0 <= partition < self._count:
+        if not 0 <= partition < self._partitions.count:
             raise NotFound(f"there is no partition {partition}")
         if len(cursor) > POSITION_BYTES_MAX or (cursor and upto is None):
             why = "must be the cursor of the previous page, sent with the same upto"
             raise invalid([{"where": "cursor", "why": why}])
-        closed = self._closed.among(range(1, self._count + 1))
+        closed = self._closed.among(self._partitions.groups)
         span = Span(self._context.cluster_id, after, closed if upto is None else upto)
         if not closed or max(span.upto, after or 0) > closed:
             raise Unavailable(f"data is final only up to {format_timestamp(closed)}")

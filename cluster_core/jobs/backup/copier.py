@@ -16,7 +16,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.common.deadlines import within
-from cluster_core.common.types import NodeId, group_of, name_of
+from cluster_core.common.types import NodeId, name_of
 from cluster_core.errors import (
     BackupDamaged,
     HistoryCollected,
@@ -123,7 +123,7 @@ class BackupCopier:
 
     async def _by_any(self, step: SegmentRequest) -> SegmentResult:
         """Try each pair of replicas. If all fail, raise the error least likely to be transient."""
-        group = group_of(step.partition)
+        group = self._router.partitions.groups[step.partition]
         leader, now = self._router.leader(group), within(0)
         nodes = sorted(
             self._reading.readers(step.partition),

@@ -16,6 +16,7 @@ import msgspec
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import BackupConfig
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import META_GROUP, Digest, NodeId, Timestamp
 from cluster_core.errors import KotobaError, NoLeader, NotFound, TooLarge
 from cluster_core.graph.model.values import invalid
@@ -26,7 +27,6 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import InitialCluster
 
 __all__ = ["JOBS_MAX", "JobTable", "PartitionProgress"]
 
@@ -69,15 +69,16 @@ class JobTable:
         pins: Pins,
         clock: HybridClock,
         config: BackupConfig,
-        initial_cluster: InitialCluster,
+        cluster_id: str,
+        partitions: Partitions,
         on_change: Callable[[], None],
     ) -> None:
         self._meta = meta
         self._pins = pins
         self._clock = clock
         self._config = config
-        self._cluster = initial_cluster.cluster_id
-        self._partitions = range(initial_cluster.partition_count)
+        self._cluster = cluster_id
+        self._partitions = range(partitions.count)
         self._on_change = on_change
         meta.serve(_START, self._serve_ask)
         meta.serve(_STOP, self._serve_stop)

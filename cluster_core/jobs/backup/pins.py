@@ -42,7 +42,6 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import InitialCluster
 
 __all__ = [
     "LEASE_S_MAX",
@@ -112,15 +111,15 @@ class Pins:
         router: Router,
         clock: HybridClock,
         config: ClusterConfig,
-        initial_cluster: InitialCluster,
+        cluster_id: str,
         is_full: Callable[[], bool],
     ) -> None:
         self._meta = meta
         self._router = router
         self._clock = clock
         self._config = config
-        self._cluster = initial_cluster.cluster_id
-        self._groups = range(1, initial_cluster.partition_count + 1)
+        self._cluster = cluster_id
+        self._groups = router.partitions.groups
         self._is_full = is_full
         meta.serve(_PUT, self._serve_put)
         meta.serve(_REMOVE, self._serve_remove)
@@ -298,11 +297,11 @@ class Pins:
         if self._meta.replica is None:
             return
         lowest = self._applied().pinned
-        for group, replica in list(self._router.host.replicas.items()):
+        for replica in (self._meta.replica, *self._router.local_replicas()):
             evaluation = replica.evaluation
             if evaluation is None or not replica.is_leader:
                 continue
-            if group == META_GROUP:
+            if replica.group == META_GROUP:
                 self._end_forgotten(replica, evaluation)
             elif proposed := self._adopt(replica, evaluation, lowest):
                 ignore_outcome(proposed)

@@ -17,8 +17,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.common.hlc import COUNTER_BITS
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.types import ID_BYTES, EntityId, Timestamp, group_of
+from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.errors import BackupDamaged, HistoryCollected
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.jobs.archive.manifests import Span
@@ -48,10 +49,12 @@ _UNTIMED: Final = b"\xff"
 class BackupScanner:
     """Scans one partition. A full backup includes the deletions of the last ``recent_ms``."""
 
-    def __init__(self, engine: Engine, partition: int, span: Span, recent_ms: int) -> None:
+    def __init__(
+        self, engine: Engine, partitions: Partitions, relative: int, span: Span, recent_ms: int
+    ) -> None:
         self._engine = engine
-        self._partition = partition
-        self._group = group_of(partition)
+        self._partition = relative
+        self._group = partitions.groups[relative]
         self._span = span
         self._recent = span.upto - (recent_ms << COUNTER_BITS)
 

@@ -19,7 +19,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.ports import Engine
-from cluster_core.common.types import Digest, NodeId, Partition, group_of, name_of
+from cluster_core.common.types import Digest, NodeId, Partition, name_of
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -62,6 +62,8 @@ class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
     - ``write``: write the segment at ``position`` to the target.
     - ``send``: return that segment to the caller.
     - ``sum``: return the checksum of the rows from ``position`` to ``until`` or the end.
+
+    ``partition`` is relative to the database, like every partition number in a backup.
     """
 
     wanted: Literal["look", "write", "send", "sum"]
@@ -129,8 +131,8 @@ class SegmentReader:
 
     def readers(self, partition: int) -> list[NodeId]:
         """Return the reachable servers that should have a replica of the partition."""
-        reached = self.nodes()
-        return [node for node in self._router.tables[group_of(partition)].nodes if node in reached]
+        reached, group = self.nodes(), self._router.partitions.groups[partition]
+        return [node for node in self._router.tables[group].nodes if node in reached]
 
     def nodes(self) -> list[NodeId]:
         """Return all reachable servers, including this one."""
@@ -215,7 +217,9 @@ class SegmentReader:
         """Fill ``draft`` and return the next position, or None at the end."""
         replica = await self._closed_replica(step)
         recent_ms = self._config.replication.dedupe_retention_ms
-        scanning = BackupScanner(self._engine, step.partition, step.span, recent_ms)
+        scanning = BackupScanner(
+            self._engine, self._router.partitions, step.partition, step.span, recent_ms
+        )
         found = (
             scanning.rows(step.position, step.until)
             if step.wanted == "sum"
@@ -227,7 +231,10 @@ class SegmentReader:
             _require_kept(replica, step.span)  # also explains an error about a missing version
 
     async def _closed_replica(self, step: SegmentRequest) -> Replica:
-        group, loop = group_of(step.partition), asyncio.get_running_loop()
+        groups, loop = self._router.partitions.groups, asyncio.get_running_loop()
+        if step.partition >= len(groups):
+            raise Unavailable(f"there is no partition {step.partition}")
+        group = groups[step.partition]
         deadline = within(CLOSED_WITHIN_S)
         while True:
             replica = self._router.host.replicas.get(group)
@@ -273,9 +280,7 @@ async def _fill(
 
 def _require_intact(replica: Replica) -> None:
     if replica.failed is not None:
-        raise Unavailable(
-            f"the copy of partition {replica.group - 1} was removed while it was being read"
-        )
+        raise Unavailable("the copy of a partition was removed while it was being read")
 
 
 def _require_kept(replica: Replica, span: Span) -> None:

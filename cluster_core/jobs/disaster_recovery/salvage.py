@@ -19,6 +19,7 @@ import msgspec
 
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Engine
 from cluster_core.common.types import META_GROUP, Digest, EntityId, GroupId, group_of, partition_of
 from cluster_core.errors import InvalidRequest
@@ -219,7 +220,7 @@ def _entries_of(group: GroupId, entity: EntityId, record: bytes, count: int) -> 
     labels = record_labels(record)
     entries = entry_keys(group, record_kind(record), entity, labels, {}, NO_INDEXES)
     if ends := edge_ends(record):
-        halves = edge_keys(entity, labels[0], ends[0], ends[1], count)
+        halves = edge_keys(entity, labels[0], ends[0], ends[1], Partitions(0, count))
         entries += [key for key in halves if key.startswith(keys.group_prefix(group))]
     return entries
 

@@ -21,7 +21,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 from libipld import decode_dag_cbor, encode_dag_cbor
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import ID_BYTES, group_of
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import ID_BYTES
 from cluster_core.graph.indexes.definitions import PRESENT
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.graph.model.records import (
@@ -133,9 +134,9 @@ def _decoded(encoded: bytes) -> Any:
 class BatchEncoder:
     """Encodes usual rows into ``pairs`` for a cluster of ``count`` partitions."""
 
-    def __init__(self, count: int, limits: LimitConfig) -> None:
+    def __init__(self, partitions: Partitions, limits: LimitConfig) -> None:
         self.pairs: list[PairBatch] = []
-        self._count = count
+        self._partitions = partitions
         self._limits = limits
         self._names: set[str] = set()
         """Property names that have already been validated."""
@@ -192,8 +193,9 @@ class BatchEncoder:
         return are_usual
 
     def _homes(self, vertices: Matrix) -> Matrix:
-        """Return the group prefix of each vertex (mirrors ``partition_of``)."""
-        return written(numbers_in(vertices[:, :ID_BYTES]) % self._count + group_of(0), GROUP_BYTES)
+        """Return the group prefix of each vertex (mirrors ``Partitions.group_of``)."""
+        groups = self._partitions.groups
+        return written(numbers_in(vertices[:, :ID_BYTES]) % len(groups) + groups.start, GROUP_BYTES)
 
     # Checks that an encoded field is usual and within the limits.
 

@@ -22,7 +22,7 @@ from cluster_core.catalog.indexes import declare_in, drop_in
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.types import Digest, Timestamp, group_of
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import (
     AlreadyExists,
     BackupDamaged,
@@ -119,6 +119,7 @@ class IngestDriver:
     ) -> None:
         self._meta = meta
         self._partitions = partitions
+        self._groups = partitions.partitions.groups
         self._pages = pages
         self._checking = checking
         self._targets = targets
@@ -241,7 +242,7 @@ class IngestDriver:
             )
             job = await self._note(job, replace(restarted, base=backups[0].span.upto))
         job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
-        await self._note(job, replace(job, state="checking", done=0, count=self._partitions.count))
+        await self._note(job, replace(job, state="checking", done=0, count=len(self._groups)))
 
     async def _backups_of(self, job: IngestJob) -> tuple[Manifest, ...]:
         turn, until, backups = self._listed
@@ -263,7 +264,7 @@ class IngestDriver:
     async def _check(self, job: IngestJob) -> None:
         job = await self._work_off(
             job,
-            lambda number: self._checking.walk(job, group_of(number)),
+            lambda number: self._checking.walk(job, self._groups[number]),
             WORKS_PER_NODE * len(self._pages.nodes),
         )
         differences = job.tally.differences(job.total)

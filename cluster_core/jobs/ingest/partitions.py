@@ -18,7 +18,7 @@ import msgspec
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.types import GroupId, NodeId, group_of
+from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
@@ -111,13 +111,13 @@ async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
 class IngestPartitions:
     """Sends and serves the ingest RPCs of partitions. Any failed request may be retried."""
 
-    def __init__(self, router: Router, clock: HybridClock, partition_count: int) -> None:
-        self.count = partition_count
+    def __init__(self, router: Router, clock: HybridClock) -> None:
+        self.partitions: Final = router.partitions
         self.cluster_version = router.cluster_version
         self.serve = router.rpc.serve
         self._router = router
         self._clock = clock
-        self._groups = [group_of(partition) for partition in range(partition_count)]
+        self._groups = router.partitions.groups
         self._under_way: defaultdict[NodeId | None, ByteBudget] = defaultdict(
             partial(ByteBudget, BYTES_UNDER_WAY_MAX)
         )

@@ -84,7 +84,6 @@ class Restores:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
         *,
         targets: Targets,
         api_keys: ApiKeys,
@@ -92,11 +91,12 @@ class Restores:
     ) -> None:
         self._meta = meta
         self._cluster_version = router.cluster_version
+        self._partition_count = router.partitions.count
         self._clock = clock
         self._config = config
         self._targets = targets
         self._api_keys = api_keys
-        self.partitions = IngestPartitions(router, clock, partition_count)
+        self.partitions = IngestPartitions(router, clock)
         self.pages = SegmentLoader(self.partitions, router.rpc, targets, config)
         self.driver = IngestDriver(
             meta,
@@ -128,7 +128,7 @@ class Restores:
         chain = await chain_in(self._targets, target, cluster, as_of)
         self._require_fit(chain)
         last = chain.backups[-1]
-        is_alike = last.partition_count == self.partitions.count
+        is_alike = last.partition_count == self._partition_count
         is_open = self._api_keys.identify(None, may_be_old=True) is ANONYMOUS
         are_found = is_alike and (with_keys if last.api_keys else is_open)
         expire = chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
@@ -165,7 +165,7 @@ class Restores:
         return await self._begin(job, deadline())
 
     def _require_fit(self, chain: Chain) -> None:
-        had, has = chain.backups[-1].partition_count, self.partitions.count
+        had, has = chain.backups[-1].partition_count, self._partition_count
         if has % had:
             raise InvalidRequest(
                 f"the backup has {had} partitions and this cluster has {has}: create a cluster "
@@ -242,7 +242,7 @@ class Restores:
                 case "give_up":
                     return given_up(job, evaluation, draft)
                 case "finish":
-                    return _finished(job, request, self.partitions.count)
+                    return _finished(job, request, self._partition_count)
                 case obstacle:
                     return _forced(job, obstacle)
 

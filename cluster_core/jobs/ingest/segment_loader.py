@@ -17,6 +17,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
@@ -84,7 +85,7 @@ async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
         time_slice.work += len(row.block) + len(row.entity)
 
 
-def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
+def pairs_of(row: Row, partitions: Partitions, limits: LimitConfig) -> list[Pair]:
     """Return the pairs that follow from ``row`` alone, in any partition. Raises BackupDamaged."""
     record, ends, lives = b"", row.ends, row.version is not None
     if lives:
@@ -92,22 +93,22 @@ def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
         record, ends = record_of(row, content.kind), content.ends
     elif ends is not None and len(ends.label.encode()) > limits.label_bytes_max:
         raise BackupDamaged("a page has the deletion of an edge whose label is too long")
-    group = group_of(home_of(row.entity, ends, partition_count))
+    group = group_of(home_of(row.entity, ends, partitions))
     pairs = version_pairs(group, row.entity, row.version, row.written, record)
     if ends is not None:
-        pairs += edge_pairs(row.entity, *ends, row.written, partition_count, lives=lives)
+        pairs += edge_pairs(row.entity, *ends, row.written, partitions, lives=lives)
     return pairs
 
 
-def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
+def _remembered(key: RequestKey, partitions: Partitions) -> list[Pair]:
     """Return the pairs of an idempotency record.
 
     An operation of a batch also needs the batch's own record, which the backup may have only as
     renewed after the restored time.
     """
-    if key.partition >= partition_count:
+    if key.partition >= partitions.count:
         raise BackupDamaged("a page has an Idempotency-Key for an unknown partition")
-    group, batch = group_of(key.partition), key.name[:NONCE_BYTES]
+    group, batch = partitions.groups[key.partition], key.name[:NONCE_BYTES]
     pairs = [(idempotency_record_key(group, key.name), key.entry)]
     if batch != key.name:
         entry = IdempotencyRecord(decode_idempotency_record(key.entry).fingerprint, [], key.written)
@@ -119,9 +120,9 @@ class SegmentLoader:
     """Loads segments locally, and distributes those of a backup among the servers."""
 
     def __init__(
-        self, partitions: IngestPartitions, rpc: PeerRpc, targets: Targets, config: ClusterConfig
+        self, ingest: IngestPartitions, rpc: PeerRpc, targets: Targets, config: ClusterConfig
     ) -> None:
-        self._partitions = partitions
+        self._ingest = ingest
         self._rpc = rpc
         self._targets = targets
         self._limits = config.limits
@@ -167,11 +168,11 @@ class SegmentLoader:
         tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
         pairs = await self._pairs_of(*FirstVersionBatch.among(rows), are_ours=True)
         if keeps_keys:
-            count = self._partitions.count
-            pairs.append(PairBatch.of([pair for key in keys for pair in _remembered(key, count)]))
+            records = (_remembered(key, self._ingest.partitions) for key in keys)
+            pairs.append(PairBatch.of(list(chain.from_iterable(records))))
         pieces = pieces_of(pairs, turn, lingers=lingers)
         del page, rows, pairs  # free tens of thousands of objects before the wait
-        await self._partitions.put(pieces)
+        await self._ingest.put(pieces)
         return tally
 
     async def load_firsts(self, packed: bytes, turn: int, as_of: Timestamp) -> int:
@@ -184,22 +185,22 @@ class SegmentLoader:
             pairs = await self._pairs_of(firsts, [], are_ours=False)
             pieces = pieces_of(pairs, turn, lingers=True)
             del firsts, pairs
-            await self._partitions.put(pieces)
+            await self._ingest.put(pieces)
         return rows
 
     async def _pairs_of(
         self, firsts: FirstVersionBatch, others: list[Row], *, are_ours: bool
     ) -> list[PairBatch]:
         """Encode rows. ``are_ours`` means that a cluster, of any release, wrote them."""
-        packing = BatchEncoder(self._partitions.count, self._limits)
+        packing = BatchEncoder(self._ingest.partitions, self._limits)
         for some in firsts.parts(USUAL_BYTES_PER_TURN):
             await asyncio.sleep(0)
             others += map(some.row, packing.add(some))
         pairs: list[Pair] = []
         async for row in in_turns(others):
-            pairs += pairs_of(row, self._partitions.count, self._limits)
+            pairs += pairs_of(row, self._ingest.partitions, self._limits)
             if not are_ours:
                 require_dag_cbor(row)
         blocks = chain(firsts.blocks, (row.block for row in others))
-        check_blocks_for_points(blocks, self._partitions.cluster_version())
+        check_blocks_for_points(blocks, self._ingest.cluster_version())
         return [*packing.pairs, PairBatch.of(pairs)]

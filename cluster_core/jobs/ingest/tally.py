@@ -12,6 +12,7 @@ from hashlib import sha256
 from operator import add
 from typing import Final, NamedTuple
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
 from cluster_core.graph.indexes.definitions import PRESENT, Indexes
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, entries_of
@@ -106,7 +107,7 @@ class CountContext(NamedTuple):
     """
 
     group: GroupId
-    partition_count: int
+    partitions: Partitions
     indexes: Indexes
     unique: UniqueIndexes
     as_of: Timestamp
@@ -195,19 +196,23 @@ class RecordCounter:
 
     def _count_each(self, records: list[Pair]) -> Tally:
         """Count row by row."""
-        group, count, indexes, unique, as_of, checksum, edge_indexes = self._asked
+        group, partitions, indexes, unique, as_of, checksum, edge_indexes = self._asked
         pairs, terms = [], []
         entries: list[Pair] = []
         for stored, record in records:
             name, written = keys.entity_id(stored), keys.split_version(stored)[1]
-            for key, value in entries_of(group, name, record, indexes, unique, count, edge_indexes):
+            for key, value in entries_of(
+                group, name, record, indexes, unique, partitions, edge_indexes
+            ):
                 table = key[keys.GROUP_BYTES : keys.TABLE_PREFIX_BYTES]
                 time = as_of if table == keys.UNIQUE else written
                 pairs.append((keys.versioned(key, time), value))
             terms.append(checksum.term(_row(name, written, record)))
             if ends := edge_ends(record):
                 label = record_labels(record)[0]
-                entries += edge_pairs(name, label, ends[0], ends[1], written, count, lives=True)
+                entries += edge_pairs(
+                    name, label, ends[0], ends[1], written, partitions, lives=True
+                )
         self.pairs.append(PairBatch.of(pairs))
         edges = len(entries) // 2
         called_for = count_entries([key for key, _ in entries], [PRESENT] * len(entries)).tally

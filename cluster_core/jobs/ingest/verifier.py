@@ -95,12 +95,12 @@ _VERIFY: Final = Method("restore.check", _VerifyRequest, _VerifyResult)
 class IngestVerifier:
     """Requests and serves the verification scans of partitions."""
 
-    def __init__(self, partitions: IngestPartitions, engine: Engine) -> None:
-        self._partitions = partitions
+    def __init__(self, ingest: IngestPartitions, engine: Engine) -> None:
+        self._ingest = ingest
         self._engine = engine
-        self._tables = SstBuilder(partitions, engine)
+        self._tables = SstBuilder(ingest, engine)
         self._passed: StepCache[_Vertices] = StepCache()
-        partitions.serve(_VERIFY, self._serve_step)
+        ingest.serve(_VERIFY, self._serve_step)
 
     async def walk(self, job: IngestJob, group: GroupId) -> Tally:
         """Verify a partition, scanning each table range once its SST files are written.
@@ -120,12 +120,12 @@ class IngestVerifier:
         tally, rest = Tally(), table
         while rest:
             step = _VerifyRequest(group, job.turn, job.as_of, rest, job.is_bulk_load)
-            found = await self._partitions.insist(group, _VERIFY, step)
+            found = await self._ingest.insist(group, _VERIFY, step)
             tally, rest = tally + found.tally, found.rest
         return tally
 
     async def _serve_step(self, peer: NodeId, step: _VerifyRequest) -> _VerifyResult:
-        replica, evaluation = self._partitions.restoring(step.group, step.turn)
+        replica, evaluation = self._ingest.restoring(step.group, step.turn)
         table, confirmed = step.begin[:1], confirm(replica)
         if table not in _TABLES:
             raise ValueError("this table is not verified")
@@ -136,7 +136,7 @@ class IngestVerifier:
         await confirmed  # a deposed leader may have missed segments
         if rest or table != _TABLES[-1]:
             self._passed.keep(step.group, passed)
-        duplicates = await self._partitions.put(pieces)
+        duplicates = await self._ingest.put(pieces)
         return _VerifyResult(tally + Tally(duplicates=duplicates), rest)
 
     async def _count(
@@ -174,12 +174,18 @@ class IngestVerifier:
         if not keys.is_entity(names[0]):
             tally, ends = count_entries(names, values)
             return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
-        count = self._partitions.count
+        partitions = self._ingest.partitions
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
         checksum = ChecksumKind.of_ingest(is_bulk_load=step.is_bulk_load)
         records = RecordCounter(
             CountContext(
-                step.group, count, indexes, unique, step.as_of, checksum, evaluation.edge_indexes
+                step.group,
+                partitions,
+                indexes,
+                unique,
+                step.as_of,
+                checksum,
+                evaluation.edge_indexes,
             )
         )
         tally, vertices = records.count(names, values)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import group_of
 from cluster_core.errors import Unavailable
@@ -83,7 +84,9 @@ class Changes:
         _require_kept(replica, span)
         if replica.applied_timestamp <= (span.after or 0):
             return None  # timestamps ascend along a log
-        scanning = BackupScanner(self._engine, replica.group - 1, span, 0)
+        scanning = BackupScanner(
+            self._engine, Partitions(0, self._count), replica.group - 1, span, 0
+        )
         for position, rows, requests in scanning.by_time(cursor):
             for row in rows:
                 draft.add(row)

@@ -134,7 +134,8 @@ class StandbyPartitions:
     def __init__(
         self, partitions: IngestPartitions, router: Router, engine: Engine, clock: HybridClock
     ) -> None:
-        self.count = partitions.count
+        self.count = partitions.partitions.count
+        self.partitions = partitions.partitions
         self.cluster_version = router.cluster_version
         self._groups = [group_of(partition) for partition in range(self.count)]
         self._partitions = partitions
@@ -153,7 +154,7 @@ class StandbyPartitions:
     ) -> dict[GroupId, int]:
         """Apply ``loads`` and return the resulting log index of each group."""
         indexes: dict[GroupId, int] = {}
-        owners = Loads(window, self.count)
+        owners = Loads(window, self.partitions)
 
         async def in_order(group: GroupId) -> None:
             for load in loads.of[group]:
@@ -167,7 +168,7 @@ class StandbyPartitions:
 
     async def indexes(self, window: Window) -> dict[GroupId, int]:
         """Return the current applied index of each group."""
-        nothing = Loads(window, self.count)
+        nothing = Loads(window, self.partitions)
         nothing.of = {group: [Load()] for group in self._groups}
         return await self.take(window, nothing)
 
@@ -199,7 +200,7 @@ class StandbyPartitions:
             key = keys.entity(evaluation.group, one.entity)
             before = latest.get(key) or mvcc.read_at(self._engine, key, one.written - 1)
             lived = before if before is not None and before[1] else None
-            pairs += derived_of(one, lived, evaluation, self.count)
+            pairs += derived_of(one, lived, evaluation, self.partitions)
             latest[key] = one.written, one.record
         return pairs
 
@@ -247,7 +248,7 @@ class StandbyPartitions:
             while position is not None:
                 step = _Build(group, window, index, position)
                 done = await self._partitions.ask(group, _BUILD, step)
-                owners, position = Loads(window, self.count), done.position
+                owners, position = Loads(window, self.partitions), done.position
                 for pair in done.owners:
                     owners.add_pair(pair)
                 await self.take(window, owners, stays=True)
@@ -314,7 +315,7 @@ class StandbyPartitions:
         end = keys.after(keys.label_prefix(group, position[3], asked.index.label))
         found = list(islice(mvcc.scan_at(self._engine, position, end, at), BUILD_ENTITIES))
         built = [asked.index]
-        layout = maintained(built), unique_indexes(built), self.count, edge_indexes(built)
+        layout = maintained(built), unique_indexes(built), self.partitions, edge_indexes(built)
         pairs = [
             (keys.versioned(key, at), value)
             for entity in (user_key[-ID_BYTES:] for user_key, _, _ in found)

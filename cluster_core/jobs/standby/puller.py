@@ -130,7 +130,7 @@ class WindowPuller:
 
     async def _take(self, window: Window, pages: list[bytes]) -> dict[GroupId, int]:
         indexes: dict[GroupId, int] = {}
-        loads = Loads(window, self._partitions.count)
+        loads = Loads(window, self._partitions.partitions)
         for page in map(decode_page, pages):
             for request in page.keys:
                 loads.add_request(request)
@@ -140,7 +140,7 @@ class WindowPuller:
             check_blocks_for_points(blocks, self._partitions.cluster_version())
             if loads.size >= HELD_BYTES_MAX:
                 indexes |= await self._partitions.take(window, loads)
-                loads = Loads(window, self._partitions.count)
+                loads = Loads(window, self._partitions.partitions)
         return indexes | await self._partitions.take(window, loads)
 
     async def _confirm(

@@ -12,6 +12,7 @@ from typing import Final, cast
 import msgspec
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.evaluation.parts import Change, OperationName, encode_change
@@ -63,16 +64,16 @@ def group_in(key: bytes) -> GroupId:
 class Loads:
     """The loads of a window for each group, in order."""
 
-    def __init__(self, window: Window, partition_count: int) -> None:
+    def __init__(self, window: Window, partitions: Partitions) -> None:
         self.of: dict[GroupId, list[Load]] = {}
         self.size = 0
         self._window = window
-        self._count = partition_count
+        self._partitions = partitions
 
     def add_row(self, row: Row, limits: LimitConfig) -> None:
         """Add a row. Like :meth:`add_request`, raises BackupDamaged for invalid input."""
         self._require_within(row.written)
-        (key, record), *others = pairs_of(row, self._count, limits)
+        (key, record), *others = pairs_of(row, self._partitions, limits)
         version = Version(row.entity, row.written, record, row.replaced)
         self._load(key, len(record)).versions.append(version)
         for pair in others:
@@ -80,7 +81,7 @@ class Loads:
 
     def add_request(self, request: RequestKey) -> None:
         self._require_within(request.written)
-        if request.partition >= self._count:
+        if request.partition >= self._partitions.count:
             raise BackupDamaged("a page has an Idempotency-Key for an unknown partition")
         group = group_of(request.partition)
         self.add_pair((idempotency_record_key(group, request.name), request.entry))
@@ -106,7 +107,7 @@ def derived_of(
     version: Version,
     before: tuple[Timestamp, bytes] | None,
     evaluation: Evaluation,
-    partition_count: int,
+    partitions: Partitions,
 ) -> Iterator[Pair]:
     """Yield a version's record, its change record, and the entries that it adds and removes.
 
@@ -120,7 +121,7 @@ def derived_of(
             "cluster and let it follow again"
         )
     old = before[1] if before else b""
-    layout = evaluation.indexes, evaluation.unique_indexes, partition_count, evaluation.edge_indexes
+    layout = evaluation.indexes, evaluation.unique_indexes, partitions, evaluation.edge_indexes
     left = dict(entries_of(group, name, old, *layout)) if old else {}
     came = dict(entries_of(group, name, version.record, *layout)) if version.record else {}
     yield keys.versioned(keys.entity(group, name), written), version.record

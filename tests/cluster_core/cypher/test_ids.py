@@ -8,7 +8,7 @@ import random
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.types import partition_of
+from cluster_core.common.partitions import Partitions
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import elements
@@ -47,8 +47,9 @@ async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count)
             after, last = entity_id_range(number)
             assert 0 <= number < 1 << 53
             assert after < name <= last
-            candidates = candidate_partitions(number, partition_count)
-            assert partition_of(home, partition_count) in candidates
+            partitions = Partitions(5, partition_count)
+            candidates = candidate_partitions(number, partitions)
+            assert partitions.of(home) in candidates
             assert len(candidates) == 1 or 64 % partition_count
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     Digest,
     EntityId,
@@ -12,7 +13,6 @@ from cluster_core.common.types import (
     Timestamp,
     group_of,
     id_of,
-    partition_of,
 )
 from cluster_core.graph.evaluation.decompose import decompose
 from cluster_core.graph.evaluation.evaluate import evaluate
@@ -82,7 +82,7 @@ class SmallGraph:
     """Partitions whose operations happen one after the other, at timestamps 1, 2, 3, …"""
 
     def __init__(self, partition_count: int = 4, limits: LimitConfig | None = None) -> None:
-        self.partition_count = partition_count
+        self.partitions = Partitions(0, partition_count)
         self.limits = limits or LimitConfig()
         self.views = [DictView(group_of(p)) for p in range(partition_count)]
         self.now: Timestamp = 0
@@ -90,7 +90,7 @@ class SmallGraph:
         self._nonces = 0
 
     def view_of(self, digest: Digest) -> DictView:
-        return self.views[partition_of(digest, self.partition_count)]
+        return self.views[self.partitions.of(digest)]
 
     def parts(
         self,
@@ -104,11 +104,11 @@ class SmallGraph:
         if nonce is None and isinstance(operation, CreateNode | CreateEdge):
             self._nonces += 1
             nonce = self._nonces.to_bytes(16, "big")
-        home = home_partition(operation, nonce, self.partition_count)
+        home = home_partition(operation, nonce, self.partitions)
         if home is None:
             assert at is not None
-            home = partition_of(at, self.partition_count)
-        placed = decompose(operation, self.views[home], nonce, self.partition_count, self.limits)
+            home = self.partitions.of(at)
+        placed = decompose(operation, self.views[home], nonce, self.partitions, self.limits)
         return [(partition, _decode_part(encode_message(part))) for partition, part in placed]
 
     def run(self, placed: Sequence[tuple[int, Part]]) -> list[Outcome]:

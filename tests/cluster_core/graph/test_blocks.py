@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import partition_of
 from cluster_core.graph.model.blocks import (
     NODE_NONCE,
@@ -154,6 +155,8 @@ def test_a_block_assembled_from_pieces_equals_the_encoder_output(
 
 @pytest.mark.parametrize("count", [1, 64, 5_000])
 def test_only_the_nonce_is_varied_to_place_a_vertex_in_a_partition(count: int) -> None:
-    block, digest = steer(first_node_block(("A",), {"x": 1}, NONCE), (count - 1,), count)
+    block, digest = steer(
+        first_node_block(("A",), {"x": 1}, NONCE), (count + 2,), Partitions(3, count)
+    )
     assert block == first_node_block(("A",), {"x": 1}, block[NODE_NONCE])
     assert (digest, partition_of(digest, count)) == (digest_of(block), count - 1)

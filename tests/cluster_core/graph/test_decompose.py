@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import Digest, id_of, partition_of
+from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import InternalError, TooLarge
 from cluster_core.graph.evaluation.decompose import decompose
 from cluster_core.graph.evaluation.parts import (
@@ -53,7 +53,7 @@ def test_a_new_vertex_is_one_part_in_the_partition_of_its_digest() -> None:
     graph = SmallGraph()
     ((partition, part),) = graph.parts(CreateNode(("B", "A", "B"), {"x": 1}))
     assert isinstance(part, PutVertex)
-    assert partition == partition_of(part.digest, graph.partition_count)
+    assert partition == graph.partitions.of(part.digest)
     assert part.labels == ("A", "B")
 
 
@@ -61,7 +61,7 @@ def test_a_new_edge_has_a_half_at_each_end() -> None:
     graph = SmallGraph()
     source, target = two_apart(graph)
     (home, out_half), (other, in_half) = graph.parts(CreateEdge("L", source, target))
-    assert (home, other) == tuple(partition_of(v, graph.partition_count) for v in (source, target))
+    assert (home, other) == tuple(graph.partitions.of(v) for v in (source, target))
     assert isinstance(out_half, PutEdge)
     assert isinstance(in_half, PutEdgeIn)
     assert in_half == PutEdgeIn(out_half.digest, "L", source, target)
@@ -91,7 +91,7 @@ def test_an_update_is_one_part_in_the_home_partition() -> None:
     assert part == ChangeVertex(source, {"x": 1}, ("C",), target)
     ((home, part),) = graph.parts(UpdateEdge(edge, {"x": 1}), at=source)
     assert part == ChangeEdge(edge, {"x": 1})
-    assert home == partition_of(source, graph.partition_count)
+    assert home == graph.partitions.of(source)
 
 
 def test_an_edge_deletion_looks_up_its_target() -> None:
@@ -120,7 +120,7 @@ def test_detaching_deletes_every_edge_at_both_of_its_ends_and_a_loop_once() -> N
     vertex, other = two_apart(graph)
     out, into = graph.edge(vertex, "OUT", other), graph.edge(other, "IN", vertex)
     loop = graph.edge(vertex, "LOOP", vertex)
-    home, away = (partition_of(v, graph.partition_count) for v in (vertex, other))
+    home, away = (graph.partitions.of(v) for v in (vertex, other))
     (first, drop), *rest = graph.parts(DeleteNode(vertex, detach=True))
     assert first == home
     assert isinstance(drop, DropVertex)
@@ -153,10 +153,10 @@ def test_a_chunked_detach_locks_the_vertex_in_every_partition() -> None:
     vertex, other = two_apart(graph)
     for _ in range(3):
         graph.edge(vertex, "L", other)
-    home = partition_of(vertex, graph.partition_count)
+    home = graph.partitions.of(vertex)
     (first, drop), *rest = graph.parts(DeleteNode(vertex, detach=True))
     assert (first, drop) == (home, DropVertex(vertex, chunked=True))
-    others = [partition for partition in range(graph.partition_count) if partition != home]
+    others = [partition for partition in graph.partitions if partition != home]
     assert rest == [(partition, HoldEdges(vertex)) for partition in others]
 
 
@@ -167,11 +167,11 @@ def test_a_detach_among_other_operations_is_unchunked_or_refused() -> None:
     view, operation = graph.view_of(vertex), DeleteNode(vertex, detach=True)
     for _ in range(2):
         graph.edge(vertex, "L", other)
-    parts = decompose(operation, view, None, graph.partition_count, limits, in_transaction=True)
+    parts = decompose(operation, view, None, graph.partitions, limits, in_transaction=True)
     assert len(parts) == 5
     graph.edge(vertex, "L", other)
     with pytest.raises(TooLarge, match="transaction_detach_edges_max") as caught:
-        decompose(operation, view, None, graph.partition_count, limits, in_transaction=True)
+        decompose(operation, view, None, graph.partitions, limits, in_transaction=True)
     assert caught.value.extra == {"limit": 2, "name": "transaction_detach_edges_max"}
 
 
@@ -197,4 +197,4 @@ def test_a_creation_that_was_not_placed_here_is_refused(nonce: bytes | None) -> 
     source, target = two_apart(graph)
     operation = CreateEdge("L", source, target)
     with pytest.raises(InternalError):
-        decompose(operation, graph.view_of(target), nonce, graph.partition_count, graph.limits)
+        decompose(operation, graph.view_of(target), nonce, graph.partitions, graph.limits)

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import Digest, id_of, partition_of
+from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import (
     Conflict,
     HasEdges,
@@ -268,7 +268,7 @@ def test_a_missing_entity_is_not_found(operation: Any, graph: SmallGraph) -> Non
         with pytest.raises(NotFound, match="there is no node") as caught:
             graph.execute(operation(digest, if_version=b"v" * 32))
         assert caught.value.extra == {"cid": cid_text(digest)}
-    if graph.partition_count == 1:
+    if graph.partitions.count == 1:
         with pytest.raises(NotFound, match="is an edge, not a node"):
             graph.execute(operation(link))
 
@@ -512,4 +512,4 @@ def test_a_refused_operation_leaves_nothing_behind(graph: SmallGraph) -> None:
         with pytest.raises(RequestError):
             graph.execute(operation)
     assert [dict(view.versions) for view in graph.views] == before
-    assert graph.view_of(node) is graph.views[partition_of(node, graph.partition_count)]
+    assert graph.view_of(node) is graph.views[graph.partitions.of(node)]

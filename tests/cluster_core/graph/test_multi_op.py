@@ -10,7 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import Digest, GroupId, partition_of, partition_of_group
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import Digest, GroupId, partition_of_group
 from cluster_core.errors import HasEdges, InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.evaluation.decompose_transaction import (
     PlacedOperation,
@@ -50,9 +51,9 @@ class Several:
         graph = self.graph
         shown = {
             want.group: show(want, graph.views[partition_of_group(want.group)], graph.limits)
-            for want in wanted(operations, graph.partition_count)
+            for want in wanted(operations, graph.partitions)
         }
-        parts = decompose_transaction(operations, shown, graph.partition_count, graph.limits)
+        parts = decompose_transaction(operations, shown, graph.partitions, graph.limits)
         by_partition: dict[int, list[tuple[int, Part]]] = {}
         for index, partition, part in parts:
             by_partition.setdefault(partition, []).append((index, part))
@@ -120,7 +121,7 @@ def operations_of(
     plan: list[tuple[str, int, int, int]],
     vertices: list[Digest],
     edges: list[tuple[Digest, Digest]],
-    partition_count: int,
+    partitions: Partitions,
 ) -> list[PlacedOperation]:
     """Operations over what is there and what the plan itself creates (never updated: those are
     folded before they come here)."""
@@ -134,11 +135,11 @@ def operations_of(
         home = vertex
         if what == "node":
             operation = CreateNode(("L",), {"v": value})
-            home = create(operation, nonce, partition_count).digest
+            home = create(operation, nonce, partitions).digest
             vertices.append(home)
         elif what == "edge":
             operation = CreateEdge("K", vertex, target, {"v": value})
-            edges.append((create(operation, nonce, partition_count).digest, vertex))
+            edges.append((create(operation, nonce, partitions).digest, vertex))
         elif what == "update":
             home = old_vertices[one % len(old_vertices)]
             operation = UpdateNode(home, {"v": value, "w": None})
@@ -153,7 +154,7 @@ def operations_of(
         else:
             operation = DeleteNode(vertex, detach=what == "detach")
         made = nonce if isinstance(operation, CreateNode | CreateEdge) else b""
-        placed.append(PlacedOperation(index, partition_of(home, partition_count), operation, made))
+        placed.append(PlacedOperation(index, partitions.of(home), operation, made))
     return placed
 
 
@@ -170,7 +171,7 @@ def test_a_transaction_equals_its_operations_applied_in_sequence(
             (graph.edge(vertices[a], "K", vertices[b], v=-1), vertices[a])
             for a, b in [(0, 1), (1, 0), (2, 2), (0, 2)]
         ]
-    operations = operations_of(plan, vertices, edges, partition_count)
+    operations = operations_of(plan, vertices, edges, apart.partitions)
     failed: tuple[int, type[KotobaError]] | None = None
     for one in operations:
         try:
@@ -201,9 +202,15 @@ def test_locks_are_the_strongest_of_all_parts(plan: list[tuple[str, int, int, in
     graph = SmallGraph(1)
     vertices = [graph.node() for _ in range(2)]
     edges = [(graph.edge(vertices[0], "K", vertices[1]), vertices[0])]
-    operations = operations_of(plan, vertices, edges, 1)
-    shown = {want.group: show(want, graph.views[0], graph.limits) for want in wanted(operations, 1)}
-    parts = [part for _, _, part in decompose_transaction(operations, shown, 1, graph.limits)]
+    operations = operations_of(plan, vertices, edges, graph.partitions)
+    shown = {
+        want.group: show(want, graph.views[0], graph.limits)
+        for want in wanted(operations, graph.partitions)
+    }
+    parts = [
+        part
+        for _, _, part in decompose_transaction(operations, shown, graph.partitions, graph.limits)
+    ]
     locks = locks_of_parts(parts)
     assert len({digest for digest, _ in locks}) == len(locks)
     for part in parts:
@@ -215,9 +222,9 @@ def test_an_entity_created_and_deleted_together_leaves_nothing() -> None:
     graph = SmallGraph(1)
     (vertex,) = [graph.node()]
     node = CreateNode(("L",), {})
-    made = create(node, bytes(16), 1)
+    made = create(node, bytes(16), Partitions(0, 1))
     edge = CreateEdge("K", vertex, made.digest)
-    link = create(edge, bytes(16), 1)
+    link = create(edge, bytes(16), Partitions(0, 1))
     before = deepcopy(graph.views[0].versions)
     answers = Several(graph).execute(
         [
@@ -318,7 +325,7 @@ def test_fingerprints_tell_transactions_apart() -> None:
 def test_an_update_by_the_cid_of_a_creation_is_refused() -> None:
     graph = SmallGraph(1)
     node = CreateNode()
-    made = create(node, bytes(16), 1)
+    made = create(node, bytes(16), Partitions(0, 1))
     with pytest.raises(InvalidRequest, match="use its ref"):
         Several(graph).execute(
             [

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import partition_of
+from cluster_core.common.partitions import Partitions
 from cluster_core.errors import DependencyFailed, InvalidRequest, TooLarge
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.graph.model.values import Link, encode_message, message_decoder
@@ -186,32 +186,40 @@ def test_a_fingerprint_ignores_order_and_hints_and_nothing_else() -> None:
 
 # Placing
 
+ranges = st.builds(Partitions, st.sampled_from([0, 1, 1_000]), st.integers(1, 64))
+SEVEN = Partitions(100, 7)
+
 
 @pytest.mark.slow
-@given(creations, st.integers(1, 32), st.text(max_size=5), st.integers(0, 9))
+@given(creations, ranges, st.text(max_size=5), st.integers(0, 9))
 def test_every_retry_under_an_idempotency_key_creates_the_same_entity(
-    operation: CreateNode | CreateEdge, partition_count: int, key: str, index: int
+    operation: CreateNode | CreateEdge, partitions: Partitions, key: str, index: int
 ) -> None:
-    made = place_creation(operation, "p", key, index, partition_count)
-    assert made == place_creation(operation, "p", key, index, partition_count)
-    assert made == create(operation, made.nonce, partition_count)
+    made = place_creation(operation, "p", key, index, partitions)
+    assert made == place_creation(operation, "p", key, index, partitions)
+    assert made == create(operation, made.nonce, partitions)
     assert made.digest == digest_of(made.block)
-    assert made.partition == home_partition(operation, made.nonce, partition_count)
+    assert made.partition == home_partition(operation, made.nonce, partitions)
 
 
-@given(st.integers(1, 64), st.text(max_size=5))
+@given(ranges, st.text(max_size=5))
 def test_a_keyed_vertex_lands_in_the_partition_of_its_key_whatever_its_body(
-    partition_count: int, key: str
+    partitions: Partitions, key: str
 ) -> None:
-    wanted = keyed_partition("p", key, 0, partition_count)
+    wanted = keyed_partition("p", key, 0, partitions)
     for body in range(3):
-        made = place_creation(CreateNode((), {"body": body}), "p", key, 0, partition_count)
-        assert made.partition == wanted == partition_of(made.digest, partition_count)
+        made = place_creation(CreateNode((), {"body": body}), "p", key, 0, partitions)
+        assert made.partition == wanted == partitions.of(made.digest)
+
+
+def test_a_key_creates_the_same_vertex_in_every_database_of_the_same_size() -> None:
+    original, copy = (place_creation(CreateNode(), *KEY, Partitions(first, 8)) for first in (0, 67))
+    assert (copy.digest, copy.partition) == (original.digest, original.partition + 67)
 
 
 def test_keys_are_spread_over_the_partitions() -> None:
-    used = {keyed_partition("p", str(key), 0, 16) for key in range(400)}
-    assert used == set(range(16))
+    used = {keyed_partition("p", str(key), 0, Partitions(5, 16)) for key in range(400)}
+    assert used == set(range(5, 21))
 
 
 def test_the_nonce_depends_on_each_input_and_on_their_boundaries() -> None:
@@ -228,19 +236,19 @@ def test_the_nonce_depends_on_each_input_and_on_their_boundaries() -> None:
 
 
 def test_a_placed_creation_uses_a_nonce_derived_from_its_idempotency_key() -> None:
-    made = place_creation(CreateNode(), *KEY, 8)
+    made = place_creation(CreateNode(), *KEY, SEVEN)
     assert made.nonce in [entity_nonce(*KEY, attempt) for attempt in range(1_000)]
 
 
 def test_an_edge_is_routed_by_its_source_and_needs_a_hint() -> None:
-    home = partition_of(A, 7)
-    assert home_partition(CreateEdge("L", A, B), bytes(16), 7) == home
-    assert home_partition(UpdateEdge(B, {}, A), None, 7) == home
-    assert home_partition(DeleteEdge(B, A), None, 7) == home
-    assert home_partition(DeleteEdge(B), None, 7) is None
-    assert home_partition(UpdateEdge(B), None, 7) is None
-    assert home_partition(UpdateNode(A), None, 7) == home
-    assert home_partition(DeleteNode(A), None, 7) == home
+    home = SEVEN.of(A)
+    assert home_partition(CreateEdge("L", A, B), bytes(16), SEVEN) == home
+    assert home_partition(UpdateEdge(B, {}, A), None, SEVEN) == home
+    assert home_partition(DeleteEdge(B, A), None, SEVEN) == home
+    assert home_partition(DeleteEdge(B), None, SEVEN) is None
+    assert home_partition(UpdateEdge(B), None, SEVEN) is None
+    assert home_partition(UpdateNode(A), None, SEVEN) == home
+    assert home_partition(DeleteNode(A), None, SEVEN) == home
 
 
 @pytest.mark.parametrize("value", ["a" * 101, [b"a" * 50, "a" * 51]])

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.graph.evaluation.read_set import ReadSet, ReadSetMatcher
 from cluster_core.graph.model.records import VERTEX, first_record
@@ -43,11 +44,11 @@ conditions: st.SearchStrategy[Where] = st.recursive(
 def test_every_match_of_a_search_conflicts_with_its_read_set(
     searches: list[Where], found: Any
 ) -> None:
-    notes = ReadTracker(1)
+    notes = ReadTracker(Partitions(0, 1))
     for where in searches:
         notes.search(VERTEX, ("A",), where)
     footprint = ReadSetMatcher(notes.read_set(1)[0][1])
-    made = create(CreateNode(("A", "B"), found), bytes(16), 1)
+    made = create(CreateNode(("A", "B"), found), bytes(16), Partitions(0, 1))
     key, record = keys.entity(1, made.digest), first_record(VERTEX, made.digest, made.block)
     if any(compile_where(where)(found) for where in searches):
         assert footprint.is_touched(key, record, lambda _: b""), "it comes"

@@ -105,7 +105,7 @@ def test_a_write_by_key_detects_that_the_key_moved() -> None:
     ann = graph.node("Person", email="a")
     key = unique_key(EMAIL.id, ["a"])
     assert key is not None
-    home = partition_of_key(key, graph.partition_count)
+    home = partition_of_key(key, graph.partitions)
     graph.run([(home, KeepKey(key, ann))])
     graph.execute(UpdateNode(ann, {"email": "b"}))
     with pytest.raises(KeyMoved):
@@ -125,7 +125,7 @@ def test_two_vertices_swap_their_keys_in_one_transaction() -> None:
         )
         for view in graph.views
     }
-    parts = decompose_transaction(swap, shown, graph.partition_count, LIMITS)
+    parts = decompose_transaction(swap, shown, graph.partitions, LIMITS)
     changes = [part for _, _, part in parts if isinstance(part, ChangeKey)]
     assert {(change.givers, change.taker) for change in changes} == {((ann,), bob), ((bob,), ann)}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import group_of, id_of
 from cluster_core.graph.indexes.unique import partition_of_key, unique_key
 from cluster_core.scan.host import ReadPoint
@@ -18,10 +19,14 @@ def keyed(cluster, servers):
     serving, task, owners = cluster.alpha.serving_node, OwnersTask([], [], True), []
     candidates = (unique_key(1, [number]) for number in range(1_000))
     for server in servers:
-        key = next(it for it in candidates if serving(partition_of_key(it, PARTITIONS)) == "alpha")
+        key = next(
+            it
+            for it in candidates
+            if serving(partition_of_key(it, Partitions(0, PARTITIONS))) == "alpha"
+        )
         while serving(cluster.home(owner := cluster.add_vertex("User"))) != server:
             pass
-        task.partitions.append(partition_of_key(key, PARTITIONS))
+        task.partitions.append(partition_of_key(key, Partitions(0, PARTITIONS)))
         task.keys.append(key)
         group = group_of(task.partitions[-1])
         cluster._put(group, keys.unique(group, key), owner)

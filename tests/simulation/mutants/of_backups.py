@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.types import group_of
 from cluster_core.jobs.archive import repository
 from cluster_core.jobs.archive.manifests import Manifest, encode_manifest
 from cluster_core.jobs.archive.rows import row_of
@@ -63,7 +62,7 @@ def backs_up_unclosed_timestamps(patch: pytest.MonkeyPatch) -> None:
     async def at_once(
         self: segment_reader.SegmentReader, step: segment_reader.SegmentRequest
     ) -> Replica:
-        return self._router.host.replicas[group_of(step.partition)]
+        return self._router.host.replicas[self._router.partitions.groups[step.partition]]
 
     patch.setattr(segment_reader.SegmentReader, "_closed_replica", at_once)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.graph.evaluation.evaluate_bundle import evaluate_independent
 from cluster_core.graph.evaluation.parts import PutEdge
 from cluster_core.graph.requests.operations import CreateEdge
@@ -70,8 +71,10 @@ def forgets_undecided_bundles(patch: pytest.MonkeyPatch) -> None:
     """Edges retried individually ignore that their bundle may still commit."""
     note = edge_batches._note
 
-    def sure(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:
-        note(transaction, edges, done)
+    def sure(
+        transaction: Transaction, edges: list[_Edge], partitions: Partitions, done: Bundled
+    ) -> None:
+        note(transaction, edges, partitions, done)
         done.unsure.clear()
 
     patch.setattr(edge_batches, "_note", sure)

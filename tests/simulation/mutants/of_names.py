@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, Batch
 from cluster_core.common.types import ID_BYTES, Digest, Timestamp
 from cluster_core.coordinator.write import assembly, delivery
@@ -80,7 +81,9 @@ def randomizes_cid_after_collision(patch: pytest.MonkeyPatch) -> None:
     """The CID chosen after a collision is not derived from the colliding one."""
     tries = 0
 
-    def another(operation: CreateNode | CreateEdge, nonce: bytes, partitions: int) -> Creation:
+    def another(
+        operation: CreateNode | CreateEdge, nonce: bytes, partitions: Partitions
+    ) -> Creation:
         nonlocal tries
         home = create(operation, nonce, partitions).partition
         while True:

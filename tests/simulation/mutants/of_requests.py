@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA
-from cluster_core.common.types import Digest, Timestamp, partition_of
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.write import writes
 from cluster_core.coordinator.write.assembly import Assembler
@@ -108,7 +109,7 @@ def gives_each_attempt_a_new_cid(patch: pytest.MonkeyPatch) -> None:
         principal: str,
         key: str,
         index: int,
-        partitions: int,
+        partitions: Partitions,
         *,
         partition: int | None = None,
     ) -> Creation:
@@ -137,7 +138,7 @@ def places_creations_by_their_body(patch: pytest.MonkeyPatch) -> None:
         principal: str,
         key: str,
         index: int,
-        partitions: int,
+        partitions: Partitions,
         **_: Any,
     ) -> Creation:
         return create(operation, entity_nonce(principal, key, index, 0), partitions)
@@ -189,9 +190,9 @@ def searches_only_the_hashed_partition(patch: pytest.MonkeyPatch) -> None:
 def routes_edges_by_their_cid(patch: pytest.MonkeyPatch) -> None:
     """A write of an edge without its source goes to the partition of the edge's CID."""
 
-    def guess(operation: Operation, nonce: bytes | None, partitions: int) -> int | None:
+    def guess(operation: Operation, nonce: bytes | None, partitions: Partitions) -> int | None:
         placed = home_partition(operation, nonce, partitions)
-        return partition_of(writes._edge_of(operation), partitions) if placed is None else placed
+        return partitions.of(writes._edge_of(operation)) if placed is None else placed
 
     patch.setattr(writes, "home_partition", guess)
 

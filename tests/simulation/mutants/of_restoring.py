@@ -130,7 +130,7 @@ def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
 
 def restores_no_idempotency_records(patch: pytest.MonkeyPatch) -> None:
     """The old cluster's idempotency records are not loaded."""
-    patch.setattr(segment_loader, "_remembered", lambda key, partition_count: [])
+    patch.setattr(segment_loader, "_remembered", lambda key, partitions: [])
 
 
 def opens_before_idempotency_keys_expire(patch: pytest.MonkeyPatch) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import id_of
 from cluster_core.coordinator.write import delivery, merges
 from cluster_core.errors import OutcomeUnknown, RetryError
@@ -114,13 +115,13 @@ def uses_only_local_index_definitions(patch: pytest.MonkeyPatch) -> None:
 
     def incurious(
         operations: Iterable[PlacedOperation],
-        partition_count: int,
+        partitions: Partitions,
         indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
         edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
         *,
         again: bool = False,
     ) -> list[StateRequest]:
-        return wanted(operations, partition_count, indexes, edge_indexes)
+        return wanted(operations, partitions, indexes, edge_indexes)
 
     patch.setattr(atomic, "wanted", incurious)
 

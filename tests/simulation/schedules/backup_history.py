@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.model.blocks import (
     decode_block,
@@ -116,7 +117,7 @@ async def shelve(
     homes: list[list[Row]] = [[] for _ in range(PARTITIONS)]
     for row in rows:
         ends = row.ends if row.version is None else content_of(row).ends
-        homes[home_of(row.entity, ends, PARTITIONS)].append(row)
+        homes[home_of(row.entity, ends, Partitions(0, PARTITIONS))].append(row)
     pages = dict(
         encode_page(Segment(some[at : at + PAGE_ROWS]))
         for some in homes

@@ -14,6 +14,7 @@ import pytest
 
 from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import META_GROUP, group_of
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import AlreadyExists, ConstraintViolated
@@ -58,7 +59,7 @@ async def drop_during_a_conflicted_build(world: World) -> None:
     seconds, thirds = await one_in_each_partition(world), await one_in_each_partition(world)
     key = unique_key(1, ["ann"])
     assert key is not None
-    late = group_of(partition_of_key(key, world.config.partition_count))
+    late = group_of(partition_of_key(key, Partitions(0, world.config.partition_count)))
     conflicted = next(group for group in firsts if group != late)
     for vertices, email in ((firsts, "ann"), (seconds, "twin"), (thirds, "twin")):
         await execute(node, UpdateNode(vertices[conflicted], {"email": email}, ("Person",)))

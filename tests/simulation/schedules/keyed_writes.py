@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, group_of
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, OutcomeUnknown
 from cluster_core.graph.evaluation.keyed_operations import (
@@ -228,7 +229,7 @@ async def refuse_while_a_try_is_late(world: World) -> None:
     await execute(other, DeleteNode(ann.digest))
     arriving.release()
     await asyncio.sleep(0.1)
-    made = create(creation, nonce, world.config.partition_count).digest
+    made = create(creation, nonce, Partitions(0, world.config.partition_count)).digest
     assert await are_there(other, made), "the first try was to come late"
     assert not was_refused, "what was refused has happened"
     await at_rest(world, watch, history)
@@ -361,16 +362,16 @@ async def _find(node: SimNode, finding: FindingOperation) -> OperationResult:
 
 def _nonce_away_from_its_key(world: World, creation: CreateNode) -> bytes:
     """Find a nonce that puts the vertex and its key in different partitions."""
-    count = world.config.partition_count
+    partitions = Partitions(0, world.config.partition_count)
     (index,) = world.nodes[0].cluster.node.default.indexes.known()
     key = unique_key(index.id, [creation.properties["email"]])
     assert key is not None
     while True:
         nonce = world.random.randbytes(16)
-        if create(creation, nonce, count).partition != partition_of_key(key, count):
+        if create(creation, nonce, partitions).partition != partition_of_key(key, partitions):
             return nonce
 
 
 def _leader_of(world: World, creation: CreateNode, nonce: bytes) -> SimNode:
-    made = create(creation, nonce, world.config.partition_count)
+    made = create(creation, nonce, Partitions(0, world.config.partition_count))
     return leading(world, group_of(made.partition))[0]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, Digest, Partition, group_of
@@ -249,7 +250,9 @@ def key_leader(world: World, index: IndexDefinition, email: str) -> SimNode:
     """Return the leader of the key's partition."""
     key = unique_key(index.id, [email])
     assert key is not None
-    return leading(world, group_of(partition_of_key(key, world.config.partition_count)))[0]
+    return leading(
+        world, group_of(partition_of_key(key, Partitions(0, world.config.partition_count)))
+    )[0]
 
 
 async def merge(node: SimNode, email: str = ANN, **properties: Value) -> OperationResult:

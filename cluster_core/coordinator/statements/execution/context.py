@@ -110,6 +110,7 @@ class StatementContext:
         if partition is None:
             partition = self.writes.partition_here()
         if partition is None:
-            partition = self.random.randrange(0, self.reads.partition_count)
+            partitions = self.router.partitions
+            partition = partitions.absolute(self.random.randrange(0, partitions.count))
         _, unique = self.indexes.cache().maintained()
         return Origin(self.random.randbytes(16), partition, unique)

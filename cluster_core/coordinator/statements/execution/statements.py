@@ -229,7 +229,7 @@ class Statements:
 
     def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
         asked = encode_message(["statement", statement.text, dict(statement.parameters)])
-        home = keyed_partition(principal, key, 0, self._context.reads.partition_count)
+        home = keyed_partition(principal, key, 0, self._context.router.partitions)
         return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
 
     async def _write_or_refuse(

@@ -162,8 +162,8 @@ class SnapshotStore:
     def cids(self) -> CidAssigner:
         """Created on first use, like the other state that only writes need."""
         if self._cids is None:
-            limits, partition_count = self._context.limits, self._context.reads.partition_count
-            self._cids = CidAssigner(self.changes, self._origin, limits, partition_count)
+            limits, partitions = self._context.limits, self._context.router.partitions
+            self._cids = CidAssigner(self.changes, self._origin, limits, partitions)
         return self._cids
 
     @property

@@ -13,7 +13,7 @@ from typing import Final
 
 from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.hlc import first_of_ms
-from cluster_core.common.types import GroupId, Timestamp, group_of, partition_of
+from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.common.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -106,14 +106,14 @@ class WriteLocks:
 
     def _changed(self, store: SnapshotStore) -> dict[EntityKey, Timestamp]:
         """The stored entities that ``store`` will write, and when each was last written."""
-        touched, count = store.changes.touched, self._context.reads.partition_count
+        touched, partitions = store.changes.touched, self._context.router.partitions
         if len(touched) > CHANGES_MAX or self._context.router.cluster_version() < VALIDATION_ROUNDS:
             return {}
         changed = {}
         for element in touched.values():
             if _is_rewritten(element):
                 placed_by = element.source if isinstance(element, Relationship) else element
-                group = group_of(partition_of(placed_by.id, count))
+                group = partitions.group_of(placed_by.id)
                 written = 0 if element.record is None else element.record.updated_at
                 changed[group, keys.entity(group, element.id)] = written
         return changed if len(changed) <= LOCKS_MAX else {}

@@ -98,7 +98,7 @@ async def _build(
     builder = WriteSetBuilder(
         store.snapshot_reader.timestamp,
         *context.indexes.cache().maintained(),
-        context.reads.partition_count,
+        context.router.partitions,
         limits.segment_parts_max,
         edge_indexes,
     )

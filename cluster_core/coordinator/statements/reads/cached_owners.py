@@ -21,7 +21,7 @@ import numpy as np
 from cluster_core.columns.generation import Generation, WantedIndex
 from cluster_core.columns.table import as_ids
 from cluster_core.columns.value_index import ValueIndex
-from cluster_core.common.types import group_of, partition_of
+from cluster_core.common.types import group_of
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.graph.indexes.definitions import IndexDefinition
@@ -51,9 +51,7 @@ def cached_owners(
     owners = []
     for values in wanted:
         stored = _candidate(generation, point, index, values[0])
-        if stored is None or not cache.is_complete(
-            partition_of(stored.id, reads.partition_count), point
-        ):
+        if stored is None or not cache.is_complete(reads.partitions.of(stored.id), point):
             return []
         vertex = as_vertex(stored)
         key = unique_key(index.id, map(vertex.properties.get, index.unique))

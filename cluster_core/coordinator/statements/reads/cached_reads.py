@@ -17,7 +17,7 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.read_log import EntityClass, Lists, ReadLog
 from cluster_core.columns.table import as_ids
 from cluster_core.columns.traversal import SIDES
-from cluster_core.common.types import partition_of
+from cluster_core.common.partitions import Partitions
 from cluster_core.coordinator.statements.reads.read_tracker import PREDICATES_MAX, ReadTracker
 from cluster_core.graph.model.records import EDGE, VERTEX
 
@@ -27,7 +27,7 @@ _LABEL_SETS_MAX: Final = 4
 """More label sets are widened to their common labels, as a read set has few predicate reads."""
 
 
-def track_log(log: ReadLog, tracker: ReadTracker, partition_count: int, listed_max: int) -> None:
+def track_log(log: ReadLog, tracker: ReadTracker, partitions: Partitions, listed_max: int) -> None:
     """``listed_max`` is the read set's limit on each of vertices, edges and adjacency lists."""
     whole = [key for key, arrays in log.ids.items() if arrays is None]
     widened = _fewest([it for key in whole for it in _classes_of(key)])
@@ -37,7 +37,7 @@ def track_log(log: ReadLog, tracker: ReadTracker, partition_count: int, listed_m
         if arrays and not all(_is_covered(it, widened) for it in _classes_of(key))
     ]
     for key, ids in sorted(read, key=lambda it: len(it[1])):
-        if not _list(key, ids, tracker, partition_count, listed_max):
+        if not _list(key, ids, tracker, partitions, listed_max):
             widened += _classes_of(key)
     for kind, labels in (widened := _fewest(widened)):
         tracker.search(kind, labels, None)
@@ -47,15 +47,15 @@ def track_log(log: ReadLog, tracker: ReadTracker, partition_count: int, listed_m
 
 
 def _list(
-    key: EntityClass | Lists, ids: Array, tracker: ReadTracker, partition_count: int, most: int
+    key: EntityClass | Lists, ids: Array, tracker: ReadTracker, partitions: Partitions, most: int
 ) -> bool:
     """Enter the reads one by one. Return False, and enter none, if they are too many."""
     if isinstance(key, EntityClass):
         if len(ids) > tracker.room(key.kind, most):
             return False
         names, homes = (ids, ids) if key.kind == VERTEX else ids.T
-        partitions = [partition_of(it, partition_count) for it in as_ids(homes)]
-        tracker.entities(key.kind, zip(as_ids(names), partitions, strict=True))
+        placed = zip(as_ids(names), partitions.of_each(as_ids(homes)), strict=True)
+        tracker.entities(key.kind, placed)
         return True
     direction, types = key
     if len(ids) * len(SIDES[direction]) * len(_classes_of(key)) > tracker.room(None, most):

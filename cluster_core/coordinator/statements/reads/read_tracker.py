@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from functools import cache
+from functools import lru_cache
 from itertools import chain, islice
 from typing import Final
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     ID_BYTES,
     GroupId,
@@ -19,7 +20,6 @@ from cluster_core.common.types import (
     Partition,
     Timestamp,
     group_of,
-    partition_of,
     partition_of_group,
 )
 from cluster_core.graph.evaluation.read_set import PredicateRead, Ranges, ReadSet
@@ -50,6 +50,9 @@ PREDICATE_BYTES_MAX: Final = 16 << 10
 _Shape = tuple[int, tuple[str, ...], tuple[str, ...]]
 """Kind, labels and property names. Predicate reads of the same shape are merged."""
 
+_PREFIX_TABLES_MAX: Final = 2_048
+"""Two for each database."""
+
 
 class _Keys:
     """A set of keys, by the prefix of their group."""
@@ -74,8 +77,8 @@ class _Keys:
 class ReadTracker:
     """Records the keys, adjacency lists and predicates that one transaction has read."""
 
-    def __init__(self, partition_count: int) -> None:
-        self._partition_count = partition_count
+    def __init__(self, partitions: Partitions) -> None:
+        self._partitions = partitions
         self._entries = {VERTEX: _Keys(), EDGE: _Keys()}
         self._lists = _Keys()
         self._list_labels: dict[str | None, None] = {}
@@ -102,7 +105,7 @@ class ReadTracker:
 
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
         """Record point reads, whether or not they found an entity."""
-        prefixes = _prefixes(keys.ENTITY, self._partition_count)
+        prefixes = _prefixes(keys.ENTITY, self._partitions)
         user_keys = [prefixes[home] + name[:ID_BYTES] for name, home in placed]
         self._entries[kind].unknown += len(user_keys)
         self._enter(kind, user_keys)
@@ -116,9 +119,9 @@ class ReadTracker:
 
     def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
         """Record lookups of keys whose entries must not change."""
-        count = self._partition_count
-        prefixes = _prefixes(keys.UNIQUE, count)
-        self._enter(VERTEX, [prefixes[partition_of_key(key, count)] + key for key in wanted])
+        partitions = self._partitions
+        prefixes = _prefixes(keys.UNIQUE, partitions)
+        self._enter(VERTEX, [prefixes[partition_of_key(key, partitions)] + key for key in wanted])
 
     def unique_index(self, index: int, homes: Iterable[Partition]) -> None:
         """Record lookups that found their owners, which the caller reads from ``homes``.
@@ -127,7 +130,7 @@ class ReadTracker:
         while its index is maintained. The key's partition thus need not take part in the commit.
         The owner's checks the index instead, which it does for any key of it in the read set.
         """
-        prefixes, key = _prefixes(keys.UNIQUE, self._partition_count), unused_key(index)
+        prefixes, key = _prefixes(keys.UNIQUE, self._partitions), unused_key(index)
         self._enter(VERTEX, [prefixes[home] + key for home in dict.fromkeys(homes)])
 
     def _enter(self, kind: int, user_keys: list[bytes]) -> None:
@@ -198,7 +201,7 @@ class ReadTracker:
             self._lists, self._list_labels = _Keys(), {}
 
     def _group(self, vertex: Name) -> GroupId:
-        return group_of(partition_of(vertex, self._partition_count))
+        return self._partitions.group_of(vertex)
 
     def read_set(self, since: Timestamp, changes: int = 0) -> list[tuple[Partition, ReadSet]]:
         """Return the read set of each partition, for a commit of so many ``changes`` as write sets.
@@ -233,13 +236,13 @@ class ReadTracker:
             of(_partition_in(group)).lists.extend(prefixes)
         if predicates:
             only_predicates = ReadSet(since, [], [], predicates)
-            found = dict.fromkeys(range(self._partition_count), only_predicates) | found
+            found = dict.fromkeys(self._partitions, only_predicates) | found
         return list(found.items())
 
 
-@cache
-def _prefixes(table: bytes, partition_count: int) -> list[bytes]:
-    return [keys.table_prefix(group_of(partition), table) for partition in range(partition_count)]
+@lru_cache(maxsize=_PREFIX_TABLES_MAX)
+def _prefixes(table: bytes, partitions: Partitions) -> dict[Partition, bytes]:
+    return {partition: keys.table_prefix(group_of(partition), table) for partition in partitions}
 
 
 def _partition_in(key: bytes) -> Partition:

@@ -143,7 +143,7 @@ class SnapshotReader:
         track_reads: bool,
         lasting: bool = False,
     ) -> None:
-        self.read_tracker: Final = ReadTracker(reads.partition_count) if track_reads else None
+        self.read_tracker: Final = ReadTracker(reads.partitions) if track_reads else None
         self.snapshot: Snapshot | None = None
         self.consistency: ServedConsistency = "strong"
         self.is_lasting = lasting
@@ -235,7 +235,7 @@ class SnapshotReader:
         """Return the log of cached reads, if reads are tracked. All statements share it."""
         if self._read_log is None and (tracker := self.read_tracker) is not None:
             self._read_log = ReadLog()
-            tracker.defer(partial(track_log, self._read_log, tracker, self._reads.partition_count))
+            tracker.defer(partial(track_log, self._read_log, tracker, self._reads.partitions))
         return self._read_log
 
     @property
@@ -425,7 +425,7 @@ class SnapshotReader:
             is_it = stored is not None and _is_edge(stored, digest)
             records.append(stored if is_it else None)
             if self.read_tracker is not None:
-                everywhere = range(self._reads.partition_count)
+                everywhere = self._reads.partitions
                 places = [located.partition] if located and is_it else everywhere
                 self.read_tracker.entities(EDGE, ((digest, place) for place in places))
         return await _decoded(records)
@@ -435,9 +435,9 @@ class SnapshotReader:
         found: dict[int, list[Entity]] = {number: [] for number in ids}
         if not found:
             return found
-        gather, count = await self._reading(), self._reads.partition_count
+        gather, partitions = await self._reading(), self._reads.partitions
         ranges = (
-            (number, home) for number in found for home in candidate_partitions(number, count)
+            (number, home) for number in found for home in candidate_partitions(number, partitions)
         )
         most, size = LOAD_SIZE_FACTOR * self._limits.query_bytes_max, 0
         for some in in_chunks(ranges, RANGES_AT_ONCE):

@@ -16,11 +16,11 @@ from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.ports import Engine
-from cluster_core.common.types import ID_BYTES, META_GROUP, EntityId, GroupId
+from cluster_core.common.types import ID_BYTES, EntityId, GroupId
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import record_kind, record_properties
 from cluster_core.graph.model.values import Value
-from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.router import Router
 from cluster_core.scan.plan import Where
 from cluster_core.scan.predicates import compile_where
 from cluster_core.storage import keys, mvcc
@@ -75,10 +75,9 @@ _UNKNOWN: Final = Sample(1_000.0, [])
 class Sampler:
     """Samples the local replicas and caches the samples."""
 
-    def __init__(self, host: ReplicationHost, engine: Engine, partition_count: int) -> None:
-        self._host = host
+    def __init__(self, router: Router, engine: Engine) -> None:
+        self._router = router
         self._engine = engine
-        self._partition_count = partition_count
         self._known: dict[tuple[int, str | None], tuple[float, Sample]] = {}
         """Each sample with its expiry, in event loop time."""
 
@@ -112,9 +111,10 @@ class Sampler:
     async def _draw(self, kind: int, label: str | None) -> Sample:
         count, seen = 0.0, 0
         drawn: list[tuple[EntityId, GroupId]] = []
-        for group in sorted(self._host.replicas):
-            replica = self._host.replicas.get(group)
-            if group == META_GROUP or replica is None or replica.failed is not None:
+        partitions = self._router.partitions
+        for group in partitions.groups:
+            replica = self._router.replicas.get(group)
+            if replica is None or replica.failed is not None:
                 continue
             here, ids = self._first_of(group, kind, label)
             count, seen = count + here, seen + 1
@@ -123,7 +123,7 @@ class Sampler:
                 await asyncio.sleep(0)
         if not seen:
             return _UNKNOWN
-        return Sample(count * self._partition_count / seen, self._properties(sorted(drawn)))
+        return Sample(count * partitions.count / seen, self._properties(sorted(drawn)))
 
     def _first_of(self, group: GroupId, kind: int, label: str | None) -> tuple[float, list[bytes]]:
         """Return a partition's estimated count and its first ids."""

@@ -15,7 +15,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.types import Digest, partition_of
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import Digest
 from cluster_core.coordinator.statements.writes.elements import identity_of, is_new
 from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer, differences
@@ -86,7 +87,7 @@ class CidAssigner:
         changes: WriteBuffer,
         origin: Callable[[], Origin],
         limits: LimitConfig,
-        partition_count: int,
+        partitions: Partitions,
     ) -> None:
         self.named: Final[dict[Digest, Element]] = {}
         """The new elements that have a CID, by digest."""
@@ -97,7 +98,7 @@ class CidAssigner:
         self._changes = changes
         self._origin = origin
         self._limits = limits
-        self._partition_count = partition_count
+        self._partitions = partitions
         self._first: dict[bytes, tuple[Entity, bytes, bytes]] = {}
         """The first version, the nonce and the block of each, by element id."""
         changes.account.owns(self._first.values())
@@ -141,7 +142,7 @@ class CidAssigner:
             labels = element.labels or ()
             if self.may_search and (places := self._places(labels, properties, origin)):
                 operation = CreateNode(labels, properties)
-                made = place_first(operation, places, nonce, self._partition_count)
+                made = place_first(operation, places, nonce, self._partitions)
                 nonce, block = made.nonce, made.block
             else:
                 block = first_node_block(labels, properties, nonce)
@@ -162,14 +163,15 @@ class CidAssigner:
         self, labels: tuple[str, ...], properties: dict[str, Value], origin: Origin
     ) -> list[int]:
         """Return all partitions in order of preference, or none if a nonce search would not pay."""
-        count, changes = self._partition_count, len(self._changes.touched)
+        partitions, changes = self._partitions, len(self._changes.touched)
         if len(self._first) >= COLOCATED_MAX:
             return []
         wanted = unique_keys(origin.unique_indexes, labels, properties)
         if wanted and changes > KEYED_CHANGES_MAX:
             return []
-        best = partition_of_key(min(wanted), count) if wanted else origin.partition
-        return [*range(best, count), *range(best)]
+        best = partition_of_key(min(wanted), partitions) if wanted else origin.partition
+        first = partitions.first
+        return [*range(best, first + partitions.count), *range(first, best)]
 
     def record_of(self, element: Element) -> Entity:
         """Return the element's final record, or its last if deleted. Unknown times are NOT_YET."""
@@ -293,13 +295,13 @@ class CidAssigner:
             operation = CreateEdge(first.label, home, first.target, first.properties)
         else:
             home, operation = first.digest, CreateNode(first.labels, first.properties)
-        partition = partition_of(home, self._partition_count)
+        partition = self._partitions.of(home)
         return PlacedOperation(0, partition, operation, self._first[element.id][1])
 
     def _placed(self, element: Element, operation: Operation) -> PlacedOperation:
         basis = self._basis(element)
         home = basis.source if isinstance(basis, Edge) else basis.digest
-        partition = partition_of(home, self._partition_count)
+        partition = self._partitions.of(home)
         return PlacedOperation(0, partition, operation, amends=is_new(element))
 
 

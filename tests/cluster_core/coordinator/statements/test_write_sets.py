@@ -45,9 +45,9 @@ def effects_of(context, parts):
 def decomposed(context, operations):
     shown = {
         want.group: show(want, context.router.leading(want.group)[1], context.limits)
-        for want in wanted(operations, CONFIG.partition_count, again=True)
+        for want in wanted(operations, context.router.partitions, again=True)
     }
-    return decompose_transaction(operations, shown, CONFIG.partition_count, context.limits)
+    return decompose_transaction(operations, shown, context.router.partitions, context.limits)
 
 
 async def change(store, random, number):

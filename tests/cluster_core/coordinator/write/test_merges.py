@@ -478,7 +478,7 @@ async def test_a_locked_key_does_not_block_other_merges_of_the_batch(
     (index,) = cluster.node.default.indexes.known()
     held, transaction = unique_key(index.id, ["ann"]), (1, b"undecided")
     assert held is not None
-    group = group_of(partition_of_key(held, cluster.node.initial_cluster.partition_count))
+    group = group_of(partition_of_key(held, cluster.node.router.partitions))
     locks = cluster.node.router.leading(group)[1].locks
     locks.acquire([(lock_of(held), LockKind.EXCLUSIVE)], transaction)
     batch = [FindingOperation(merge(email)) for email in ("ann", "bob", "cid")]

@@ -11,6 +11,7 @@ from typing import cast
 
 import pytest
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId, group_of
 from cluster_core.coordinator.write.vertex_placement import (
     RUN_MAX,
@@ -32,6 +33,7 @@ class Leaders:
     """As much of a router as the placement asks: three nodes lead in turn."""
 
     node_id = "node1"
+    partitions = Partitions(0, PARTITIONS)
 
     def __init__(self) -> None:
         self.lost: set[GroupId] = set()
@@ -52,7 +54,7 @@ def loop() -> Iterator[SimLoop]:
 
 
 def placement_of(leaders: Leaders) -> StickyPlacement:
-    return StickyPlacement(cast("Router", leaders), PARTITIONS, Random(1))
+    return StickyPlacement(cast("Router", leaders), Random(1))
 
 
 def placed_over(
@@ -75,7 +77,7 @@ def test_a_placed_creation_is_determined_by_its_nonce(loop: SimLoop) -> None:
     async def run() -> None:
         made = placement_of(Leaders()).place(VERTEX)
         assert made is not None
-        assert made == create(VERTEX, made.nonce, PARTITIONS)
+        assert made == create(VERTEX, made.nonce, Leaders.partitions)
 
     loop.run_until_complete(run())
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import id_of
 from cluster_core.graph.model.blocks import (
     decode_block,
@@ -60,7 +61,7 @@ async def shelve(
     homes: list[list[Row]] = [[] for _ in range(PARTITIONS)]
     for row in rows:
         ends = row.ends if row.version is None else content_of(row).ends
-        homes[home_of(row.entity, ends, PARTITIONS)].append(row)
+        homes[home_of(row.entity, ends, Partitions(0, PARTITIONS))].append(row)
     pages = dict(encode_page(Segment(some)) for some in homes if some)
     manifest = Manifest(
         span=span,

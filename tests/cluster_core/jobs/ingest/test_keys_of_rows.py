@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId
 from cluster_core.errors import Conflict, StorageFailed
 from cluster_core.graph.indexes.derived import Pair
@@ -47,6 +48,7 @@ OTHERS: dict[str, Any] = {
     "raw": b"\0",
     "link": link_of(ADA),
 }
+ONE, SEVEN = Partitions(0, 1), Partitions(300, 7)
 LIMITS = LimitConfig()
 
 USUAL = [
@@ -83,7 +85,7 @@ def sorted_pairs(some: list[PairBatch]) -> list[Pair]:
 
 def packed(rows: list[Row]) -> tuple[list[Pair], list[Row]]:
     """The pairs of those that go the short way, and the others."""
-    packing = BatchEncoder(7, LIMITS)
+    packing = BatchEncoder(SEVEN, LIMITS)
     others = [rows[place] for place in packing.add(FirstVersionBatch.among(rows)[0])]
     return sorted_pairs(packing.pairs), others
 
@@ -97,9 +99,9 @@ def test_the_fast_path_produces_the_same_keys_as_the_general_path() -> None:
     assert left.isdisjoint(USUAL)
     assert left.issuperset(UNUSUAL)
     usual = [row for row in rows if row.block not in left]
-    assert pairs == sorted(pair for row in usual for pair in pairs_of(row, 7, LIMITS))
+    assert pairs == sorted(pair for row in usual for pair in pairs_of(row, SEVEN, LIMITS))
     for row in rows:  # whatever comes with it
-        alone = ([], [row]) if row.block in left else (sorted(pairs_of(row, 7, LIMITS)), [])
+        alone = ([], [row]) if row.block in left else (sorted(pairs_of(row, SEVEN, LIMITS)), [])
         assert packed([row]) == alone
 
 
@@ -107,7 +109,7 @@ def stored(table: bytes) -> tuple[list[Pair], list[Pair]]:
     """All versions in order, and those that live. Of each third key the newest is a deletion, and
     of each third an older one is."""
     rows = [created(block, 5) for block in (*USUAL, *UNUSUAL[2:5:2])]
-    pairs = [pair for row in rows for pair in pairs_of(row, 1, LIMITS) if pair[0][2:3] == table]
+    pairs = [pair for row in rows for pair in pairs_of(row, ONE, LIMITS) if pair[0][2:3] == table]
     times = [None, 9, 2] * len(pairs)
     deletions = [
         (keys.versioned(key[:-8], time), b"")
@@ -127,7 +129,7 @@ def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
 def test_record_checksums_match_on_both_paths(indexes: Any, checksum: ChecksumKind) -> None:
     versions, living = stored(keys.ENTITY)
     quickly, slowly = (
-        RecordCounter(CountContext(1, 1, indexes, {}, 9, checksum)) for _ in range(2)
+        RecordCounter(CountContext(1, ONE, indexes, {}, 9, checksum)) for _ in range(2)
     )
     tally, vertices = quickly.count(*columns(versions))
     assert tally == Tally() + slowly._count_each(living)
@@ -139,18 +141,18 @@ def test_record_checksums_match_on_both_paths(indexes: Any, checksum: ChecksumKi
 
 def test_each_kind_of_checksum_is_verified_as_its_sender_computes_it() -> None:
     rows = [created(block, 5) for block in USUAL]
-    records = sorted(pairs_of(row, 1, LIMITS)[0] for row in rows)
+    records = sorted(pairs_of(row, ONE, LIMITS)[0] for row in rows)
     sent = {False: sum_of(rows), True: sum_of_digests(row.entity for row in rows)}
     for is_bulk_load, total in sent.items():
         checksum = ChecksumKind.of_ingest(is_bulk_load=is_bulk_load)
-        tally, _ = RecordCounter(CountContext(1, 1, {}, {}, 9, checksum)).count(*columns(records))
+        tally, _ = RecordCounter(CountContext(1, ONE, {}, {}, 9, checksum)).count(*columns(records))
         assert int.from_bytes(tally.total) == total
 
 
 def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
-    key, record = pairs_of(created(USUAL[0], 5), 1, LIMITS)[0]
+    key, record = pairs_of(created(USUAL[0], 5), ONE, LIMITS)[0]
     with pytest.raises(StorageFailed, match="damaged"):
-        RecordCounter(CountContext(1, 1, {}, {}, 9, ChecksumKind.ROW_HASHES)).count(
+        RecordCounter(CountContext(1, ONE, {}, {}, 9, ChecksumKind.ROW_HASHES)).count(
             [key], [record[:5] + b"x" + record[6:]]
         )
 
