@@ -8,7 +8,6 @@ code need not check.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta
@@ -111,9 +110,3 @@ def id_of(name: Name) -> EntityId:
 def partition_of(name: Name, partition_count: int) -> int:
     """The partition of the entity with this name: its id, modulo the count."""
     return int.from_bytes(name[:ID_BYTES], "big") % partition_count
-
-
-def partitions_of(names: Iterable[Name], partition_count: int) -> list[int]:
-    """Like :func:`partition_of` for each name, without a call for each."""
-    number_of = int.from_bytes
-    return [number_of(name[:ID_BYTES]) % partition_count for name in names]
