@@ -243,7 +243,7 @@ class Databases:
         if info is None:
             raise _not_found(name)
         request = _Drop(info.id, in_any_mode)
-        awaited: Sequence[NodeId] = ()
+        awaited: builtins.list[NodeId] = []
 
         async def attempt() -> None:
             nonlocal awaited

@@ -300,11 +300,14 @@ class Placements:
         while True:
             replica, evaluation = self._meta.leading()
             self.refresh()
-            if decode_counters(evaluation.plain(COUNTERS_KEY)) == self.databases.counters:
+            if self._has_all_rows(evaluation):
                 return replica, evaluation
             if replica.applied == replica.raft.last_index:
                 raise NoLeader("the catalog of this server is not loaded yet; try again")
             await replica.reached_while_leading(replica.raft.last_index)
+
+    def _has_all_rows(self, evaluation: Evaluation) -> bool:
+        return decode_counters(evaluation.plain(COUNTERS_KEY)) == self.databases.counters
 
     def draft_row(
         self,
@@ -373,6 +376,8 @@ class Placements:
             return False
         owner = self.databases.owners.get(group)
         if owner is None or owner is self.databases.default:
+            return True
+        if self._has_all_rows(evaluation):
             return True
         value = evaluation.plain(keys.database_row(owner.id))
         return value is not None and decode_row(value).info.is_live

@@ -235,6 +235,8 @@ class ClosedTimestamps:
         newest = pending[-1] if pending else self._applied.get(group, NOTHING_CLOSED)
         if point.timestamp <= newest.timestamp:
             return
+        while pending and pending[-1].last_index > point.last_index:
+            pending.pop()  # a late one of a dropped database would hold back all that follow
         if len(pending) == PENDING_MAX:
             pending[-1] = point  # keep the oldest, so that a lagging replica reaches one
         else:

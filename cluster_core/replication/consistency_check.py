@@ -201,6 +201,16 @@ class ConsistencyChecker:
         staying = {*others, self._host.node_id}
         self._known = {node: groups for node, groups in self._known.items() if node in staying}
 
+    def forget(self, groups: Collection[GroupId]) -> None:
+        """Forget the checks and quarantines of a dropped database."""
+        for group in groups:
+            self._due.pop(group, None)
+            self._own.pop(group, None)
+            self._digests.pop(group, None)
+        self._distrusted.difference_update(groups)
+        self._unrecorded.difference_update(groups)
+        self._known = {node: known.difference(groups) for node, known in self._known.items()}
+
     def at(self, group: GroupId) -> frozenset[NodeId]:
         """The servers whose replica of ``group`` has diverged, as far as known."""
         return frozenset(node for node, groups in self._known.items() if group in groups)

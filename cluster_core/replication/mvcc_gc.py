@@ -22,6 +22,7 @@ from collections.abc import Iterator
 from itertools import islice
 from struct import Struct
 from typing import Final
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -297,7 +298,7 @@ class MvccGarbageCollector:
         self._clock = clock
         self._retention = config.replication.history_retention_ms << COUNTER_BITS
         self._deadline_s = config.limits.timeout_ms / 1000
-        self._done: dict[GroupId, tuple[Replica, Timestamp]] = {}
+        self._done: WeakKeyDictionary[Replica, Timestamp] = WeakKeyDictionary()
         """The GC threshold up to which each replica is fully collected."""
 
     async def run(self) -> None:
@@ -339,11 +340,10 @@ class MvccGarbageCollector:
 
     async def _collect(self, replica: Replica) -> None:
         """Collect everything below the currently applied GC threshold."""
-        done = replica, replica.horizon
-        if replica.comparing or self._done.get(replica.group) == done:
+        if replica.comparing or self._done.get(replica) == replica.horizon:
             return
         if replica.horizon <= self._collected(replica.group):
-            self._done[replica.group] = done
+            self._done[replica] = replica.horizon
             return
         collection = GcPass(self._engine, replica.group, replica.horizon)
         mode = replica.mode

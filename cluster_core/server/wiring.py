@@ -9,7 +9,7 @@ from functools import partial
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.cluster_version import ClusterVersion
 from cluster_core.catalog.database_drops import DatabaseDrops
-from cluster_core.catalog.databases import Databases
+from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.initial_placement import partition_table
@@ -328,6 +328,7 @@ class Subsystems(ABC):
             place=lambda groups: self.rebalancer.found(groups),  # noqa: PLW0108
             follow=local.follow,
         )
+        self.placements.on_dropped.append(self._forget_groups)
 
     def _wire_activity(self, incarnation: int) -> None:
         """Create the registry of running Cypher transactions."""
@@ -470,6 +471,12 @@ class Subsystems(ABC):
 
     def _open_replica(self, group: GroupId) -> None:
         self._local_replicas.open(group)
+
+    def _forget_groups(self, dropped: DatabaseInfo) -> None:
+        """Drop what is kept by group number, since a later database may get the same numbers."""
+        self.host.end_scope(dropped.partitions)
+        self.closed.forget(dropped.partitions.groups)
+        self.comparison.forget(dropped.partitions.groups)
 
     def _on_move(self, group: GroupId, before: GroupTable, after: GroupTable) -> None:
         self.progress.note(before, after)

@@ -202,8 +202,7 @@ class LocalReplicas:
 
     def _create(self, group: GroupId, replica: ReplicaId) -> None:
         removed = read_replica_record(self._engine, group).removed
-        if replica <= removed:
-            return  # the table is older than the removal, and an id that left does not return
+        assert replica > removed, "an id that left does not return"
         log.debug("group %d: replica %d begins here", group, replica)
         batch = self._engine.batch()
         self._record(batch, group, LocalReplicaRecord(replica, removed))
