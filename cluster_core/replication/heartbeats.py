@@ -281,8 +281,10 @@ class CoalescedHeartbeats:
                 continue
             if replica.raft.hear_leader(here.replica, here.term, level):
                 self._host.mark(replica)
-            elif replica.leader == peer:
-                replica.sleeps = is_steady and replica.is_idle
+            elif replica.leader == peer and is_steady and replica.is_idle:
+                replica.sleeps = True
+            elif replica.leader == peer and replica.sleeps:
+                self._host.wake([here.group])
 
 
 def _is_led_by(one: Here, other: Here) -> bool:

@@ -145,6 +145,8 @@ class ReplicationHost:
         self.joining: dict[GroupId, Replica] = {}
         """Replicas that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
+        self._awake: dict[GroupId, Replica] = {}
+        """The replicas that are not quiescent, and those that became so since the last tick."""
         self._scopes: dict[GroupId, Scope] = {}
         self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max, memory)
         self.storage_error: KotobaError | None = None
@@ -230,7 +232,7 @@ class ReplicationHost:
 
     def _take_in(self, replica: Replica) -> None:
         replica.room = self._room_of(replica)
-        self.joining[replica.group] = replica
+        self.joining[replica.group] = self._awake[replica.group] = replica
         self._note_joined(replica)
 
     def _note_joined(self, replica: Replica) -> None:
@@ -265,7 +267,8 @@ class ReplicationHost:
 
     def _retire(self, replica: Replica) -> None:
         """Exclude ``replica`` from all further flushes."""
-        replica.dirty = True
+        replica.dirty, replica.sleeps = True, False  # so marking it has no effect
+        self._awake.pop(replica.group, None)
         self._dirty = [other for other in self._dirty if other is not replica]
 
     # Databases.
@@ -379,7 +382,7 @@ class ReplicationHost:
     def mark(self, replica: Replica) -> None:
         """Schedule ``replica`` for the next flush, and end its quiescence."""
         if replica.sleeps:
-            replica.wake(asyncio.get_running_loop().time())
+            self._wake(replica, asyncio.get_running_loop().time())
         if not replica.dirty:
             replica.dirty = True
             self._dirty.append(replica)
@@ -390,14 +393,18 @@ class ReplicationHost:
         now = asyncio.get_running_loop().time()
         for replica in self._all():
             if replica.sleeps:
-                replica.wake(now)
+                self._wake(replica, now)
 
     def wake(self, groups: Iterable[GroupId]) -> None:
         """Like :meth:`wake_all`, for the replicas of ``groups``."""
         now = asyncio.get_running_loop().time()
         for replica in map(self.find, groups):
             if replica is not None and replica.sleeps:
-                replica.wake(now)
+                self._wake(replica, now)
+
+    def _wake(self, replica: Replica, now: float) -> None:
+        replica.wake(now)
+        self._awake[replica.group] = replica
 
     def flush_soon(self) -> None:
         """Schedule a flush that no replica needs, for example to persist the clock ceiling."""
@@ -420,7 +427,7 @@ class ReplicationHost:
                 if replica is None or replica.members.get(message.source) != peer:
                     continue
                 if replica.sleeps:
-                    replica.wake(asyncio.get_running_loop().time())
+                    self._wake(replica, asyncio.get_running_loop().time())
                 raft = replica.raft
                 raft.step(message)
                 if type(message) is Vote:
@@ -703,7 +710,8 @@ class ReplicationHost:
             self._tick(asyncio.get_running_loop().time())
 
     def _tick(self, now: float) -> None:
-        awake = [replica for replica in self._all() if not replica.sleeps]
+        awake = [replica for _, replica in sorted(self._awake.items()) if not replica.sleeps]
+        self._awake = {replica.group: replica for replica in awake}
         with self._fatal("a tick"):
             for replica in awake:
                 replica.expire(now)
@@ -764,6 +772,7 @@ class ReplicationHost:
         # After damage, reads in progress are retried on another replica.
         kind = NoLeader if isinstance(error, StorageDamaged) else Unavailable
         for replica in self._all():
+            replica.sleeps = False
             if replica.is_leader:
                 replica.raft.step_down()
             self._close(replica, kind(f"the disk of {self.node_id} failed: {error.detail}"))
@@ -772,6 +781,7 @@ class ReplicationHost:
         self.replicas.clear()
         self.joining.clear()
         self._withdrawn.clear()
+        self._awake.clear()
         self._discard()
         self._on_storage_failed(error)
 

@@ -101,6 +101,8 @@ class Housekeeping:
     def truncate_logs(self) -> None:
         """Truncate each Raft log to the bounds in ``RaftConfig``, which grow with the data."""
         config, replicas = self._config, list(self._host.replicas.values())
+        # Many small databases must not shorten the logs of a large one.
+        replicas = [replica for replica in replicas if not _is_small(replica, config)]
         data = (self._engine.disk_bytes() - self._engine.reserve_bytes) // max(1, len(replicas))
         keep = max(config.log_keep_bytes, data // 8)
         most = max(config.log_bytes_max, data // 2)
@@ -120,3 +122,8 @@ class Housekeeping:
         if replica.is_leader:
             return all(raft.match_index(other) >= replica.applied for other in others)
         return all(replica.members.get(other) in self._connected for other in others)
+
+
+def _is_small(replica: Replica, config: RaftConfig) -> bool:
+    """True if all that the group has ever written is too little to truncate."""
+    return replica.log.size < config.log_keep_bytes // 8 and replica.log.first_index() == 1

@@ -73,8 +73,8 @@ class ReplicaMover:
     async def _move_all(self) -> None:
         led = [
             (replica, replica.evaluation)
-            for replica in self._host.replicas.values()
-            if replica.evaluation is not None and not self._is_settled(replica)
+            for replica in map(self._host.replicas.get, (META_GROUP, *self._placements.unsettled))
+            if replica and replica.evaluation is not None and not self._is_settled(replica)
         ]
         if not led:
             return
@@ -147,8 +147,8 @@ class ReplicaMover:
 
         Otherwise groups that each have one of two new voters could deadlock.
         """
-        led = [one for one in self._host.replicas.values() if one.is_leader]
-        moving = sum(self._is_moving(one) for one in led if one.group != META_GROUP)
+        unsettled = map(self._host.replicas.get, self._placements.unsettled)
+        moving = sum(self._is_moving(other) for other in unsettled if other and other.is_leader)
         return moving < MOVES_MAX or self._is_moving(replica)
 
     def _is_moving(self, replica: Replica) -> bool:
