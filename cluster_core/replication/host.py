@@ -123,6 +123,9 @@ class ReplicationHost:
     """
 
     _closed: bool = False
+    _written: bool = False
+    """True if anything was written since the last sync began."""
+    _full: frozenset[NodeId] = frozenset()
     holds_writes: bool = False
 
     def __init__(
@@ -167,8 +170,6 @@ class ReplicationHost:
         self._changed_groups: set[GroupId] = set()
         self._scheduled = False
         self._unsynced = _Unsynced()
-        self._written = False
-        """True if anything was written since the last sync began."""
         self._sync_task: asyncio.Task[None] | None = None
         self._syncs = 0
         """The number of syncs begun since startup."""
@@ -190,7 +191,6 @@ class ReplicationHost:
         """Called while the engine holds exactly a replica's state at a checkpoint."""
         self.on_difference: Callable[[Replica], None] = lambda replica: None
         """Called with a replica that has been marked as diverged."""
-        self._full: frozenset[NodeId] = frozenset()
 
     def add(
         self,

@@ -190,7 +190,7 @@ class Rebalancer:
 
     async def _place(self, holders: list[Holder], leader_zones: Sequence[str]) -> None:
         tables = self._placements.tables
-        known = (holders, dict(tables), leader_zones)
+        known = (holders, self._placements.version, leader_zones)
         if known == self._at_rest:
             return  # recomputing takes milliseconds with a thousand partitions
         wanted = next_wanted(
@@ -199,12 +199,17 @@ class Rebalancer:
             replication_factor=self._replication_factor,
             moves_max=self._moves_max,
             leader_zones=leader_zones,
+            databases=self._databases(),
         )
         self._tell(holders, is_done=not wanted and all(one.settled for one in tables.values()))
         if wanted:
             await self._placements.want(wanted)
         else:
             self._at_rest = known
+
+    def _databases(self) -> dict[GroupId, int]:
+        owners = self._placements.databases.owners
+        return {group: info.id for group, info in owners.items() if info.id and info.is_live}
 
     def _tell(self, holders: list[Holder], *, is_done: bool) -> None:
         """Log the start and the end of a rebalancing."""
@@ -270,9 +275,14 @@ class Rebalancer:
     def unfinished(self, members: MemberList) -> Mapping[GroupId, int]:
         """The partitions with a move under way or planned, and how many replicas each has to move.
         Cached, since every status request asks."""
-        holders, tables = inputs = self.holders(members), dict(self._placements.tables)
+        holders, _ = inputs = self.holders(members), self._placements.version
         if inputs != self._unfinished[0]:
-            moves = unfinished_moves(holders, tables, replication_factor=self._replication_factor)
+            moves = unfinished_moves(
+                holders,
+                self._placements.tables,
+                replication_factor=self._replication_factor,
+                databases=self._databases(),
+            )
             self._unfinished = inputs, moves
         return self._unfinished[1]
 

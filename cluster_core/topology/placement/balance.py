@@ -18,7 +18,7 @@ from itertools import chain, islice
 import msgspec
 
 from cluster_core.common.types import GroupId, NodeId
-from cluster_core.topology.placement.layout import Holder, Layout, Nodes, Wanted
+from cluster_core.topology.placement.layout import NO_DATABASES, Holder, Layout, Nodes, Wanted
 from cluster_core.topology.placement.load_balancing import balance_leaders, balance_replicas
 from cluster_core.topology.placement.rereplication import redirect, rereplicate
 from cluster_core.topology.placement.table import GroupTable
@@ -41,13 +41,14 @@ def next_wanted(
     replication_factor: int,
     moves_max: int,
     leader_zones: Sequence[str] = (),
+    databases: Mapping[GroupId, int] = NO_DATABASES,
 ) -> list[Wanted]:
     """Return the next placement changes; none if the placement cannot be improved.
 
     At most ``moves_max`` partitions move at a time, and at most as many get a new preferred leader
     per call. Leaders go to the first of ``leader_zones`` (zones or regions) that has a voter.
     """
-    layout = Layout(holders, tables, replication_factor)
+    layout = Layout(holders, tables, replication_factor, databases)
     slots = max(0, moves_max - len(layout.moving - layout.stuck))
     return [
         *redirect(layout),
@@ -61,11 +62,15 @@ def resting_places(
 ) -> Mapping[GroupId, Wanted]:
     """Return the final placement, assuming that the members do not change."""
     layout = Layout(holders, tables, replication_factor)
-    while [*redirect(layout), *rereplicate(layout), *balance_replicas(layout)]:
-        layout.arrive()
+    _settle_replicas(layout)
     for wanted in balance_leaders(layout, leader_zones=()):
         layout.want(wanted)
     return layout.groups
+
+
+def _settle_replicas(layout: Layout) -> None:
+    while [*redirect(layout), *rereplicate(layout), *balance_replicas(layout)]:
+        layout.arrive()
 
 
 def yet_to_move(
@@ -76,14 +81,19 @@ def yet_to_move(
 
 
 def unfinished_moves(
-    holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable], *, replication_factor: int
+    holders: Iterable[Holder],
+    tables: Mapping[GroupId, GroupTable],
+    *,
+    replication_factor: int,
+    databases: Mapping[GroupId, int] = NO_DATABASES,
 ) -> dict[GroupId, int]:
     """The partitions with a move under way or planned, and how many replicas each has to move.
 
     A change that copies nothing, such as the promotion of a learner, counts as one.
     """
-    rest = resting_places(holders, tables, replication_factor=replication_factor)
-    counts = {group: _moves_left(tables[group], wanted) for group, wanted in rest.items()}
+    layout = Layout(holders, tables, replication_factor, databases)
+    _settle_replicas(layout)
+    counts = {group: _moves_left(tables[group], wanted) for group, wanted in layout.groups.items()}
     return {group: count for group, count in counts.items() if count}
 
 

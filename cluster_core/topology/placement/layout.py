@@ -5,17 +5,20 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from itertools import chain
-from typing import Literal
+from types import MappingProxyType
+from typing import Final, Literal
 
 import msgspec
 
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
-from cluster_core.topology.placement.loads import Loads
+from cluster_core.topology.placement.loads import Hop, Loads
 from cluster_core.topology.placement.shares import shares
 from cluster_core.topology.placement.table import GroupTable
 from cluster_core.topology.placement.zones import Zone, Zones
 
-__all__ = ["Holder", "Layout", "Nodes", "Standing", "Wanted"]
+__all__ = ["NO_DATABASES", "Holder", "Layout", "Nodes", "Spread", "Standing", "Wanted"]
+
+NO_DATABASES: Final[Mapping[GroupId, int]] = MappingProxyType({})
 
 Standing = Literal["place", "keeps", "full", "draining", "lost", "silent"]
 """A server's status for placement.
@@ -93,6 +96,45 @@ class Nodes:
         return next((one for one in numbers if self.zones.have_room(self.staying, one)), 1)
 
 
+class Spread:
+    """Each database's count of replicas on each server.
+
+    The balancer evens out the totals. Among equally good moves, these counts choose the one that
+    keeps a database spread, so that a busy one is not left to a few servers.
+    """
+
+    def __init__(
+        self,
+        databases: Mapping[GroupId, int],
+        holders: Mapping[NodeId, Holder],
+        groups: Iterable[Wanted],
+    ) -> None:
+        self._databases = databases
+        self._holders = holders
+        self._counts = Counter(
+            (self.database_of(wanted.group), node)
+            for wanted in (groups if databases else ())
+            for node in wanted.nodes
+        )
+
+    def database_of(self, group: GroupId) -> int:
+        return self._databases.get(group, 0)
+
+    def load(self, group: GroupId, node: NodeId) -> float:
+        """The weighted count of the group's database on ``node``; 0 if it is the only one."""
+        return self._counts[self.database_of(group), node] / self._holders[node].weight
+
+    def change(self, group: GroupId, hop: Hop) -> float:
+        """Return a score of ``hop`` for the group's database: the lower, the more even."""
+        return self.load(group, hop.taker) - self.load(group, hop.giver)
+
+    def replace(self, group: GroupId, before: Iterable[NodeId], after: Iterable[NodeId]) -> None:
+        if self._databases:
+            database = self.database_of(group)
+            self._counts.subtract((database, node) for node in before)
+            self._counts.update((database, node) for node in after)
+
+
 class Layout:
     """The desired placement of all partitions, in ``groups``, as updated by :meth:`want`.
 
@@ -105,7 +147,9 @@ class Layout:
         holders: Iterable[Holder],
         tables: Mapping[GroupId, GroupTable],
         replication_factor: int,
+        databases: Mapping[GroupId, int] = NO_DATABASES,
     ) -> None:
+        """``databases`` has the database of each group that is not of ``neo4j``."""
         order = sorted((table.version, group) for group, table in tables.items())
         tables = {group: tables[group] for _, group in order if group != META_GROUP}
         named = set(chain.from_iterable([table.members.values() for table in tables.values()]))
@@ -117,6 +161,9 @@ class Layout:
         """Partitions without a quorum, which cannot move."""
         self.replicas = self._replicas()
         """The replica counts of the servers that stay."""
+        self.spread = Spread(databases, self.nodes.holders, self.groups.values())
+        """The replica counts of each database."""
+        self.databases = databases
         self._outgoing = {group: tables[group].members.values() for group in self.moving}
 
     def _is_stuck(self, group: GroupId, table: GroupTable) -> bool:
@@ -168,6 +215,7 @@ class Layout:
         self.groups[after.group] = after
         self.moving.add(after.group)
         self.replicas.replace(before.nodes, after.nodes)
+        self.spread.replace(after.group, before.nodes, after.nodes)
         return True
 
     def arrive(self) -> None:

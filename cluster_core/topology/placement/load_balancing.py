@@ -6,13 +6,14 @@ voters, and moves no data.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from functools import cached_property
+from heapq import heapify, heappop, heapreplace
 from itertools import chain
 
 from cluster_core.common.types import GroupId, NodeId
-from cluster_core.topology.placement.layout import Layout, Wanted
+from cluster_core.topology.placement.layout import Layout, Spread, Wanted
 from cluster_core.topology.placement.loads import Hop, Loads, next_hop
 from cluster_core.topology.placement.shares import shares
 from cluster_core.topology.placement.zones import is_within
@@ -23,7 +24,7 @@ __all__ = ["balance_leaders", "balance_replicas"]
 def balance_replicas(layout: Layout) -> Iterator[Wanted]:
     replicas = _Replicas(layout)
     while hop := next_hop(layout.replicas, layout.nodes.places, replicas.takers):
-        after = _after(replicas.best(hop), hop)
+        after = _after(replicas.take_best(hop), hop)
         layout.want(after)
         yield after
 
@@ -37,6 +38,33 @@ def _after(wanted: Wanted, hop: Hop) -> Wanted:
     return Wanted(wanted.group, voters, learners)
 
 
+class _Queue:
+    """The partitions that can make one hop, so that a plan of n hops does not take n scans."""
+
+    def __init__(self, spread: Spread, hop: Hop, ranked: Iterable[tuple[int, GroupId]]) -> None:
+        self._spread = spread
+        self._hop = hop
+        alike: dict[tuple[int, int], deque[GroupId]] = {}
+        for rank, group in ranked:
+            alike.setdefault((rank, spread.database_of(group)), deque()).append(group)
+        self._heap = [
+            (rank, spread.change(groups[0], hop), order, groups)
+            for order, ((rank, _), groups) in enumerate(alike.items())
+        ]
+        heapify(self._heap)
+
+    def take(self, movable: Container[GroupId]) -> GroupId:
+        """Remove the partition of the lowest rank, and of the database that gains most."""
+        while True:
+            rank, change, order, groups = self._heap[0]
+            if not groups:
+                heappop(self._heap)
+            elif (current := self._spread.change(groups[0], self._hop)) != change:
+                heapreplace(self._heap, (rank, current, order, groups))
+            elif (group := groups.popleft()) in movable:
+                return group
+
+
 class _Replicas:
     """Finds the replicas that each server could move, and their possible receivers."""
 
@@ -48,30 +76,41 @@ class _Replicas:
         fewer.
         """
 
+        self._queues: dict[Hop, _Queue] = {}
+
     @cached_property
-    def _at(self) -> dict[NodeId, list[GroupId]]:
-        """The partitions of each server. Stale entries are harmless: they cannot move again."""
-        at: dict[NodeId, list[GroupId]] = {node: [] for node in self._layout.nodes.holders}
-        for wanted in self._layout.groups.values():
+    def _at(self) -> dict[NodeId, dict[GroupId, Wanted]]:
+        """The partitions of each server that have not moved yet."""
+        at: dict[NodeId, dict[GroupId, Wanted]] = {node: {} for node in self._layout.nodes.holders}
+        for wanted in filter(self._layout.is_free, self._layout.groups.values()):
             for node in wanted.nodes:
-                at[node].append(wanted.group)
+                at[node][wanted.group] = wanted
         return at
 
     def takers(self, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
         """Return the servers in ``among`` that could receive some replica of ``giver``."""
         left = among - self._never[giver]
-        for group in self._at[giver]:
+        for wanted in self._at[giver].values():
             if not left:
                 break
-            left -= self._could_take(self._layout.groups[group], giver, left)
+            left -= self._could_take(wanted, giver, left)
         self._never[giver] |= left
         return among - self._never[giver]
 
-    def best(self, hop: Hop) -> Wanted:
+    def take_best(self, hop: Hop) -> Wanted:
         """Choose the partition whose voters stay furthest apart after ``hop``."""
-        groups = [self._layout.groups[group] for group in self._at[hop.giver]]
-        possible = [one for one in groups if self._could_take(one, hop.giver, {hop.taker})]
-        return min(possible, key=lambda wanted: self._nearer(wanted, hop))
+        movable = self._at[hop.giver]
+        if hop not in self._queues:
+            ranked = (
+                (self._nearer(wanted, hop), group)
+                for group, wanted in movable.items()
+                if self._could_take(wanted, hop.giver, {hop.taker})
+            )
+            self._queues[hop] = _Queue(self._layout.spread, hop, ranked)
+        best = movable[self._queues[hop].take(movable)]
+        for node in best.nodes:
+            del self._at[node][best.group]
+        return best
 
     def _nearer(self, wanted: Wanted, hop: Hop) -> int:
         others = [node for node in wanted.voters if node != hop.giver]
@@ -79,8 +118,6 @@ class _Replicas:
 
     def _could_take(self, wanted: Wanted, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
         """Return the servers in ``among`` that can take this replica within the zone limits."""
-        if not self._layout.is_free(wanted):
-            return set()
         nodes = among.difference(wanted.nodes)
         if giver in wanted.learners:
             return nodes
@@ -108,7 +145,23 @@ class _Leaders:
         """The leader candidates of each partition whose leader may change."""
         heirs = frozenset(chain.from_iterable(self._heirs.values()))
         self._places = heirs & layout.nodes.places
-        self._loads = _leaderships(layout, heirs)
+        weights = {node: layout.nodes.holders[node].weight for node in sorted(heirs)}
+        self._shares = shares(weights, dict.fromkeys(weights), voters=1)
+        self._loads = self._count(layout.groups)
+        self._database_of = layout.spread.database_of
+        self._databases: dict[int, list[GroupId]] = {}
+        for group in layout.groups if layout.databases else ():
+            self._databases.setdefault(self._database_of(group), []).append(group)
+        self._own = {
+            database: self._count(groups)
+            for database, groups in self._databases.items()
+            if len(groups) > 1
+        }
+        """The leaders of each database with several partitions, unless it is the only one."""
+
+    def _count(self, groups: Iterable[GroupId]) -> Loads:
+        counts = Counter([self._groups[group].voters[0] for group in groups])
+        return Loads({node: counts[node] for node in self._shares}, self._shares)
 
     def come_home(self) -> Iterator[Wanted]:
         """Replace preferred leaders that are outside the preferred zones."""
@@ -117,20 +170,38 @@ class _Leaders:
                 yield self._led(group, min(heirs, key=lambda node: (self._loads.cost(node), node)))
 
     def level(self) -> Iterator[Wanted]:
-        while hop := next_hop(self._loads, self._places, self._takers):
-            led = self._led_by[hop.giver]
-            yield self._led(next(one for one in led if hop.taker in self._heirs_of(one)), hop.taker)
+        """Balance each database by itself, and then the totals without undoing that."""
+        for database, loads in self._own.items():
+            yield from self._level(loads, self._databases[database], lambda group, hop: True)
+        yield from self._level(self._loads, list(self._heirs), self._keeps_spread)
 
-    @cached_property
-    def _led_by(self) -> dict[NodeId, list[GroupId]]:
-        """The partitions led by each server. Any reassigned since then have no candidates left."""
-        led_by: dict[NodeId, list[GroupId]] = {node: [] for node in self._loads.counts}
-        for group in self._heirs:
-            led_by[self._groups[group].voters[0]].append(group)
-        return led_by
+    def _level(
+        self, loads: Loads, groups: Sequence[GroupId], allows: Callable[[GroupId, Hop], bool]
+    ) -> Iterator[Wanted]:
+        led_by: dict[NodeId, list[GroupId]] = {}  # a reassigned one has no candidates left
+        for group in groups:
+            led_by.setdefault(self._groups[group].voters[0], []).append(group)
 
-    def _takers(self, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
-        return among.intersection(chain.from_iterable(map(self._heirs_of, self._led_by[giver])))
+        def movable(hop: Hop) -> Iterator[GroupId]:
+            led = led_by.get(hop.giver, ())
+            return (
+                group for group in led if hop.taker in self._heirs_of(group) and allows(group, hop)
+            )
+
+        def takers(giver: NodeId, among: set[NodeId]) -> set[NodeId]:
+            heirs = chain.from_iterable(map(self._heirs_of, led_by.get(giver, ())))
+            return {node for node in among.intersection(heirs) if any(movable(Hop(giver, node)))}
+
+        while hop := next_hop(loads, self._places, takers):
+            yield self._led(next(movable(hop)), hop.taker)
+
+    def _keeps_spread(self, group: GroupId, hop: Hop) -> bool:
+        """A neutral hop is allowed only in a balanced database, where no chain is under way."""
+        loads = self._own.get(self._database_of(group))
+        if loads is None:
+            return True
+        change = loads.change(hop)
+        return change < 0 or (change == 0 and loads.is_balanced)
 
     def _heirs_of(self, group: GroupId) -> Sequence[NodeId]:
         return self._heirs.get(group, ())
@@ -140,6 +211,8 @@ class _Leaders:
         del self._heirs[group]
         wanted = self._groups[group]
         self._loads.replace(wanted.voters[:1], [leader])
+        if (own := self._own.get(self._database_of(group))) is not None:
+            own.replace(wanted.voters[:1], [leader])
         others = [node for node in wanted.voters if node != leader]
         return Wanted(group, (leader, *others), wanted.learners)
 
@@ -164,11 +237,3 @@ def _first_in(
         if near := [node for node in voters if node in place]:
             return near
     return voters
-
-
-def _leaderships(layout: Layout, nodes: Collection[NodeId]) -> Loads:
-    weights = {node: layout.nodes.holders[node].weight for node in sorted(nodes)}
-    counts = Counter([wanted.voters[0] for wanted in layout.groups.values()])
-    return Loads(
-        {node: counts[node] for node in weights}, shares(weights, dict.fromkeys(weights), voters=1)
-    )

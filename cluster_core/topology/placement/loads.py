@@ -51,6 +51,10 @@ class Loads:
         return floor(0.9 * self._total * self._shares[node] + _ROUNDING)
 
     @property
+    def is_balanced(self) -> bool:
+        return all(self.least(node) <= n <= self.most(node) for node, n in self.counts.items())
+
+    @property
     def variance(self) -> float:
         """The mean squared deviation of the counts from the shares."""
         squares = [

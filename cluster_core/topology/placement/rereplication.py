@@ -73,6 +73,7 @@ class _Rereplication:
     def __init__(self, layout: Layout, wanted: Wanted) -> None:
         self._nodes = layout.nodes
         self._loads = layout.replicas
+        self._spread = layout.spread
         self._wanted = wanted
         self._voters = list(wanted.voters)
         self._staying = layout.staying(wanted.group)
@@ -163,6 +164,7 @@ class _Rereplication:
                 node not in self._having,
                 self._loads.counts[node] >= self._loads.most(node),
                 self._nodes.zones.nearness(node, others),
+                self._spread.load(self._wanted.group, node),
                 self._loads.cost(node),
                 node,
             ),

@@ -11,8 +11,9 @@ import msgspec
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.raft import Configuration
 from cluster_core.topology.placement.balance import next_wanted
+from cluster_core.topology.placement.founding import founding_places
 from cluster_core.topology.placement.initial import first_places
-from cluster_core.topology.placement.layout import Holder, Standing, Wanted
+from cluster_core.topology.placement.layout import Holder, Layout, Standing, Wanted
 from cluster_core.topology.placement.table import (
     GroupTable,
     initial_group,
@@ -61,8 +62,18 @@ class PaperCluster:
             for group, place in enumerate(places, start=1)
         }
         self.groups = dict(self.tables)
+        self.databases: dict[GroupId, int] = {}
 
     # What happens to it.
+
+    def create_database(self, partitions: int) -> range:
+        groups = range(max(self.tables) + 1, max(self.tables) + 1 + partitions)
+        layout = Layout(self.holders.values(), self.tables, self.factor)
+        for wanted in founding_places(layout, groups, self.leader_zones):
+            table = initial_group(wanted.nodes, len(wanted.voters))
+            self.tables[wanted.group] = self.groups[wanted.group] = table
+        self.databases |= dict.fromkeys(groups, groups.start)
+        return groups
 
     def join(self, *holders: Holder) -> None:
         self.holders |= {one.node: one for one in holders}
@@ -79,6 +90,7 @@ class PaperCluster:
             replication_factor=self.factor,
             moves_max=self.moves_max,
             leader_zones=self.leader_zones,
+            databases=self.databases,
         )
         assert len({wanted.group for wanted in wishes}) == len(wishes)
         for wanted in wishes:
