@@ -10,7 +10,7 @@
         ├── InvalidRequest, IdempotencyKeyReused, TooLarge, HeadersTooLarge
         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed, Terminated
         ├── ConstraintViolated
-        ├── Unauthorized, Forbidden
+        ├── Unauthorized, Forbidden (and its subclass PasswordChangeRequired)
         ├── HistoryCollected, HistoryLost
         ├── ReadOnly, TargetFailed, BackupDamaged
         ├── MethodNotAllowed, UnsupportedMediaType, Internal
@@ -22,6 +22,7 @@
 
 from __future__ import annotations
 
+import re
 from http import HTTPStatus
 from typing import ClassVar
 
@@ -49,6 +50,7 @@ __all__ = [
     "NotFound",
     "NotLeader",
     "Overloaded",
+    "PasswordChangeRequired",
     "PreconditionFailed",
     "ProblemError",
     "RateLimited",
@@ -83,6 +85,7 @@ class Unreachable(KotobaError):
     """No server responded before the timeout, or a server's certificate is not trusted."""
 
     def __init__(self, url: str, why: Exception) -> None:
+        url = re.sub("//[^/]*@", "//", url)  # an address may contain a password
         super().__init__(f"cannot reach {url}: {str(why) or type(why).__name__}")
         self.url = url
         self.why = why
@@ -174,15 +177,21 @@ class DependencyFailed(ProblemError):
 
 
 class Unauthorized(ProblemError):
-    """The API key is missing, unknown, revoked or expired."""
+    """The credentials are missing or wrong, or no longer valid."""
 
     code = "unauthorized"
 
 
 class Forbidden(ProblemError):
-    """The API key's role does not permit this request."""
+    """The user or API key lacks a privilege that this request needs."""
 
     code = "forbidden"
+
+
+class PasswordChangeRequired(Forbidden):
+    """The user must first choose a new password, with the client's ``change_password``."""
+
+    code = "password_change_required"
 
 
 class TooLarge(ProblemError):
@@ -304,7 +313,7 @@ class Timeout(RetryError):
 
 _CLASSES = {
     kind.code: kind
-    for family in (ProblemError, RetryError)
+    for family in (ProblemError, Forbidden, RetryError)
     for kind in family.__subclasses__()
     if kind.code
 }

@@ -196,8 +196,8 @@ class Request:
     method: str
     path: str
     parameters: Mapping[str, str] = field(default_factory=dict)
-    body: Any = None
-    """A value for :func:`to_json`, or bytes that are sent unchanged."""
+    body: Any = field(default=None, repr=False)
+    """A value for :func:`to_json`, or bytes that are sent unchanged. It may hold a password."""
     content_type: str = "application/json"
     idempotency_key: str | None = None
     repeatable: bool = False

@@ -86,22 +86,26 @@ class AsyncClient:
     Writes carry an Idempotency-Key, so a retried write is applied only once. See
     :mod:`kotoba_client.errors` for the exception hierarchy.
 
-    ``api_key`` is sent to these addresses and to the servers they advertise. ``tls`` is the
-    cluster's CA certificate file or an SSL context. An ``https://`` address needs neither if the
-    system trusts the CA. For ``session``, see :attr:`session`. ``on_retry`` is called with the
-    error before each retry.
+    ``api_key``, or ``user`` and ``password``, are sent to these addresses and to the servers they
+    advertise. ``tls`` is the cluster's CA certificate file or an SSL context. An ``https://``
+    address needs neither if the system trusts the CA. For ``session``, see :attr:`session`.
+    ``on_retry`` is called with the error before each retry.
     """
 
     def __init__(
         self,
         *addresses: str,
         api_key: str | None = None,
+        user: str | None = None,
+        password: str | None = None,
         tls: Tls = None,
         timeout_s: float | None = None,
         session: str | None = None,
         on_retry: Callable[[KotobaError], None] | None = None,
     ) -> None:
-        self._connection = AsyncConnection(addresses, api_key, tls, session, on_retry)
+        self._connection = AsyncConnection(
+            addresses, api_key, tls, session, on_retry, user=user, password=password
+        )
         self._timeout_s = TIMEOUT_S if timeout_s is None else timeout_s
         self._has_timeout = timeout_s is not None
         self._reading: dict[str, Any] = {}
@@ -194,6 +198,22 @@ class AsyncClient:
                     raise Truncated(line["bound"])
         finally:
             await lines.aclose()
+
+    async def change_password(self, new_password: str) -> None:
+        """Change the password of this client's user, and use the new one from then on.
+
+        The request is not repeated once it may have been executed, because the old password would
+        then be refused. After Timeout or Unreachable, either password may be the valid one.
+        """
+        if self._connection.login is None:
+            raise ValueError("this client has no user and password")
+        user, old_password = self._connection.login
+        body = {
+            "statement": "ALTER CURRENT USER SET PASSWORD FROM $old TO $new",
+            "parameters": {"old": old_password, "new": new_password},
+        }
+        await self.request("POST", "/v1/cypher", body)
+        self._connection.use_password(user, new_password)
 
     def _statement(
         self, statement: str, parameters: Mapping[str, Any] | None, idempotency_key: str | None

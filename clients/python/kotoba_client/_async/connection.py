@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import ssl
+from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from threading import Lock
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -17,6 +19,7 @@ from kotoba_client._async.world import Http, sleep
 from kotoba_client.errors import (
     HistoryLost,
     KotobaError,
+    PasswordChangeRequired,
     ProblemError,
     Unreachable,
     error_of_answer,
@@ -55,12 +58,23 @@ class AsyncConnection:
         tls: Tls,
         session: str | None,
         on_retry: Callable[[KotobaError], None] | None,
+        *,
+        user: str | None = None,
+        password: str | None = None,
     ) -> None:
+        if (user is None) != (password is None):
+            raise ValueError("give both user and password")
+        if user is not None and api_key is not None:
+            raise ValueError("give api_key, or user and password, but not both")
         self.cluster = Cluster(addresses, scheme="http" if tls is None else "https")
         self.tls = _context(tls) if self.cluster.scheme == "https" else None
-        self.key_header: dict[str, str] = {}
+        self.auth_header: dict[str, str] = {}
+        self.login: tuple[str, str] | None = None
+        """The user's name and password."""
+        if user is not None and password is not None:
+            self.use_password(user, password)
         if api_key is not None:
-            self.key_header["Authorization"] = f"Bearer {_sendable(api_key, 'api_key')}"
+            self.auth_header["Authorization"] = f"Bearer {_sendable(api_key, 'api_key')}"
         self.session = session or ""
         self._seeing = Lock()
         """Keeps the session monotonic when threads share a client."""
@@ -68,6 +82,17 @@ class AsyncConnection:
         self._http = Http(transport=AsyncProbingTransport(self.tls, IDLE_S), trust_env=False)
         self.sockets: set[ClientConnection] = set()
         """The open WebSockets of subscriptions."""
+
+    def use_password(self, user: str, password: str) -> None:
+        """Authenticate later requests with HTTP Basic, in UTF-8 (RFC 7617)."""
+        if ":" in user:
+            raise ValueError("a user's name cannot contain a colon")
+        pair = f"{user}:{password}"
+        if any("\ud800" <= character <= "\udfff" for character in pair):
+            # Not left to encode(), whose error would contain the password.
+            raise ValueError("user and password must be valid Unicode")
+        self.auth_header = {"Authorization": f"Basic {b64encode(pair.encode()).decode()}"}
+        self.login = user, password
 
     async def aclose(self) -> None:
         for socket in self.sockets.copy():
@@ -77,7 +102,8 @@ class AsyncConnection:
     async def ask(self, request: Request, timeout_s: float) -> httpx.Response:
         """Send a request with retries and return the successful response. Raises KotobaError."""
         if timeout_s:  # a single attempt needs no server discovery
-            await self.meet(timeout_s)
+            with suppress(PasswordChangeRequired):  # this request may be the change
+                await self.meet(timeout_s)
         return await self._ask(request, timeout_s)
 
     async def meet(self, timeout_s: float) -> None:
@@ -97,7 +123,7 @@ class AsyncConnection:
         try:
             patience = httpx.Timeout(STATUS.answer_s, connect=CONNECT_S)
             answer = await self._http.get(
-                f"{url}{STATUS.path}", headers=self.key_header, timeout=patience
+                f"{url}{STATUS.path}", headers=self.auth_header, timeout=patience
             )
             ours = msgspec.json.decode(answer.content)["cluster_id"] == self.cluster.id
         except (httpx.TransportError, msgspec.DecodeError, KeyError, TypeError):
@@ -133,7 +159,7 @@ class AsyncConnection:
             await sleep(pause_s)
 
     async def _send(self, request: Request, place: Place) -> httpx.Response:
-        headers = dict(self.key_header)
+        headers = dict(self.auth_header)
         if self.session:
             headers[SESSION] = self.session
         if request.idempotency_key is not None:

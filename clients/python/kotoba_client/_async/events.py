@@ -27,6 +27,7 @@ PING_S: Final = 5.0
 
 _LOG: Final = logging.getLogger("kotoba_client.events")
 _LOG.addHandler(logging.NullHandler())  # a slow reader's socket times out, and is opened again
+_LOG.addFilter(lambda record: "Authorization" not in (record.args or ()))  # logged at DEBUG
 
 
 async def follow(
@@ -80,7 +81,7 @@ def _connect(
     where = urlencode({**parameters, **({} if since is None else {"since": since})})
     return connect(
         f"ws{url.removeprefix('http')}/v1/events?{where}",
-        additional_headers=connection.key_header,
+        additional_headers=connection.auth_header,
         ssl=connection.tls,
         proxy=None,
         open_timeout=CONNECT_S,

@@ -6,7 +6,9 @@ from __future__ import annotations
 
 import os
 import ssl
+from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from threading import Lock
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -19,6 +21,7 @@ from kotoba_client._sync.world import Http, sleep
 from kotoba_client.errors import (
     HistoryLost,
     KotobaError,
+    PasswordChangeRequired,
     ProblemError,
     Unreachable,
     error_of_answer,
@@ -57,12 +60,23 @@ class Connection:
         tls: Tls,
         session: str | None,
         on_retry: Callable[[KotobaError], None] | None,
+        *,
+        user: str | None = None,
+        password: str | None = None,
     ) -> None:
+        if (user is None) != (password is None):
+            raise ValueError("give both user and password")
+        if user is not None and api_key is not None:
+            raise ValueError("give api_key, or user and password, but not both")
         self.cluster = Cluster(addresses, scheme="http" if tls is None else "https")
         self.tls = _context(tls) if self.cluster.scheme == "https" else None
-        self.key_header: dict[str, str] = {}
+        self.auth_header: dict[str, str] = {}
+        self.login: tuple[str, str] | None = None
+        """The user's name and password."""
+        if user is not None and password is not None:
+            self.use_password(user, password)
         if api_key is not None:
-            self.key_header["Authorization"] = f"Bearer {_sendable(api_key, 'api_key')}"
+            self.auth_header["Authorization"] = f"Bearer {_sendable(api_key, 'api_key')}"
         self.session = session or ""
         self._seeing = Lock()
         """Keeps the session monotonic when threads share a client."""
@@ -70,6 +84,17 @@ class Connection:
         self._http = Http(transport=ProbingTransport(self.tls, IDLE_S), trust_env=False)
         self.sockets: set[ClientConnection] = set()
         """The open WebSockets of subscriptions."""
+
+    def use_password(self, user: str, password: str) -> None:
+        """Authenticate later requests with HTTP Basic, in UTF-8 (RFC 7617)."""
+        if ":" in user:
+            raise ValueError("a user's name cannot contain a colon")
+        pair = f"{user}:{password}"
+        if any("\ud800" <= character <= "\udfff" for character in pair):
+            # Not left to encode(), whose error would contain the password.
+            raise ValueError("user and password must be valid Unicode")
+        self.auth_header = {"Authorization": f"Basic {b64encode(pair.encode()).decode()}"}
+        self.login = user, password
 
     def close(self) -> None:
         for socket in self.sockets.copy():
@@ -79,7 +104,8 @@ class Connection:
     def ask(self, request: Request, timeout_s: float) -> httpx.Response:
         """Send a request with retries and return the successful response. Raises KotobaError."""
         if timeout_s:  # a single attempt needs no server discovery
-            self.meet(timeout_s)
+            with suppress(PasswordChangeRequired):  # this request may be the change
+                self.meet(timeout_s)
         return self._ask(request, timeout_s)
 
     def meet(self, timeout_s: float) -> None:
@@ -99,7 +125,7 @@ class Connection:
         try:
             patience = httpx.Timeout(STATUS.answer_s, connect=CONNECT_S)
             answer = self._http.get(
-                f"{url}{STATUS.path}", headers=self.key_header, timeout=patience
+                f"{url}{STATUS.path}", headers=self.auth_header, timeout=patience
             )
             ours = msgspec.json.decode(answer.content)["cluster_id"] == self.cluster.id
         except (httpx.TransportError, msgspec.DecodeError, KeyError, TypeError):
@@ -135,7 +161,7 @@ class Connection:
             sleep(pause_s)
 
     def _send(self, request: Request, place: Place) -> httpx.Response:
-        headers = dict(self.key_header)
+        headers = dict(self.auth_header)
         if self.session:
             headers[SESSION] = self.session
         if request.idempotency_key is not None:
