@@ -2,6 +2,7 @@
 
 import { type BulkOptions, newKey, type Outcome, writeMany } from "./bulk.js";
 import { Connection, type Parameters, type Patience, type Request } from "./connection.js";
+import type { CredentialOptions } from "./credentials.js";
 import { parameterOf, type Table, tableOf } from "./cypher.js";
 import { type KotobaError, NotFound, Truncated } from "./errors.js";
 import { follow, type WebSocketClass } from "./events.js";
@@ -60,9 +61,7 @@ export type Search = { readonly limit?: number } & (
   | { readonly vector: ArrayLike<number>; readonly text?: never; readonly query?: never }
 );
 
-export interface ClientOptions extends Settings {
-  /** Sent to the given addresses and to the servers they advertise. */
-  readonly apiKey?: string;
+export interface ClientOptions extends Settings, CredentialOptions {
   /** See {@link Client.session}. */
   readonly session?: string;
   /** Replaces the platform's `fetch`, for example to use a proxy or a private CA. */
@@ -206,6 +205,24 @@ export class Client {
       isOpenEnded: true,
     };
     return tableOf((await this.#ask(request)) as CypherAnswer);
+  }
+
+  /**
+   * Changes the password of this client's user, and uses the new one from then on.
+   *
+   * The request is not repeated once it may have been executed, because the old password would
+   * then be refused. After `Timeout` or `Unreachable`, either password may be the valid one.
+   */
+  async changePassword(newPassword: string): Promise<void> {
+    const { credentials } = this.#connection;
+    if (!credentials || "key" in credentials)
+      throw new TypeError("this client has no user and password");
+    const body = {
+      statement: "ALTER CURRENT USER SET PASSWORD FROM $old TO $new",
+      parameters: { old: credentials.password, new: newPassword },
+    };
+    await this.request("POST", "/v1/cypher", { body });
+    this.#connection.credentials = { user: credentials.user, password: newPassword };
   }
 
   /** Lists the running Cypher transactions: all for an admin, else those of this API key. */

@@ -1,6 +1,18 @@
 /** HTTP transport: retries each request across servers until it succeeds or times out. */
 
-import { HistoryLost, type KotobaError, type ProblemError, Unreachable } from "./errors.js";
+import {
+  authorizationOf,
+  type CredentialOptions,
+  type Credentials,
+  credentialsOf,
+} from "./credentials.js";
+import {
+  HistoryLost,
+  type KotobaError,
+  PasswordChangeRequired,
+  type ProblemError,
+  Unreachable,
+} from "./errors.js";
 import { fromJson, toJson } from "./json.js";
 import { errorOf, errorOfStatus } from "./problems.js";
 import { Attempts, Cluster, type Failure, type Place, type Routed } from "./routing.js";
@@ -51,8 +63,7 @@ export interface Patience {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface ConnectionOptions {
-  readonly apiKey?: string | undefined;
+export interface ConnectionOptions extends CredentialOptions {
   readonly session?: string | undefined;
   readonly fetch?: typeof fetch | undefined;
   readonly onRetry?: ((reason: KotobaError) => void) | undefined;
@@ -62,15 +73,18 @@ const STATUS: Request = { method: "GET", path: "/v1/status", isRepeatable: true 
 
 export class Connection {
   readonly cluster: Cluster;
-  readonly apiKey: string | undefined;
+  credentials: Credentials | undefined;
   /** The newest timestamp seen so far. It is sent with every request. */
   session: string;
   readonly #fetch: typeof fetch;
   readonly #onRetry: (reason: KotobaError) => void;
 
   constructor(addresses: readonly string[], options: ConnectionOptions) {
+    // `fetch` refuses such an address, with an error that contains the password.
+    if (addresses.some((address) => /^(\w+:\/\/)?[^/]*@/.test(address)))
+      throw new TypeError("an address cannot contain credentials; give user and password");
     this.cluster = new Cluster(addresses);
-    this.apiKey = options.apiKey;
+    this.credentials = credentialsOf(options);
     this.session = options.session ?? "";
     this.#fetch = options.fetch ?? globalThis.fetch.bind(globalThis);
     this.#onRetry = options.onRetry ?? (() => {});
@@ -78,7 +92,9 @@ export class Connection {
 
   /** Sends a request with retries and returns the response body. Throws {@link KotobaError}. */
   async ask(request: Request, patience: Patience): Promise<unknown> {
-    await this.meet(patience);
+    await this.meet(patience).catch((error: unknown) => {
+      if (!(error instanceof PasswordChangeRequired)) throw error; // this request may be the change
+    });
     return this.#ask(request, patience);
   }
 
@@ -173,7 +189,7 @@ export class Connection {
     place?: Place,
   ): { method: string; headers: Headers; body: string | null } {
     const headers = new Headers();
-    if (this.apiKey !== undefined) headers.set("Authorization", `Bearer ${this.apiKey}`);
+    if (this.credentials) headers.set("Authorization", authorizationOf(this.credentials));
     if (this.session) headers.set(SESSION, this.session);
     if (request.idempotencyKey !== undefined)
       headers.set("Idempotency-Key", request.idempotencyKey);

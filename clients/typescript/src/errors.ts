@@ -9,7 +9,7 @@
  *         │   MethodNotAllowed, UnsupportedMediaType
  *         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed, Terminated
  *         ├── ConstraintViolated
- *         ├── Unauthorized, Forbidden
+ *         ├── Unauthorized, Forbidden (and its subclass PasswordChangeRequired)
  *         ├── HistoryCollected, HistoryLost
  *         ├── ReadOnly, TargetFailed, BackupDamaged
  *         ├── Internal
@@ -97,11 +97,14 @@ export class HasEdges extends ProblemError {}
 /** The operation refers to the `ref` of an operation that failed. */
 export class DependencyFailed extends ProblemError {}
 
-/** The API key is missing, unknown, revoked or expired. */
+/** The credentials are missing or wrong, or no longer valid. */
 export class Unauthorized extends ProblemError {}
 
-/** The API key's role does not permit this request. */
+/** The user or API key lacks a privilege that this request needs. */
 export class Forbidden extends ProblemError {}
+
+/** The user must first choose a new password, with the client's `changePassword`. */
+export class PasswordChangeRequired extends Forbidden {}
 
 /** The requested timestamp is older than the retained history. */
 export class HistoryCollected extends ProblemError {}

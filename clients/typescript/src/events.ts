@@ -7,6 +7,7 @@ import {
   type Request,
   unreachable,
 } from "./connection.js";
+import type { Credentials } from "./credentials.js";
 import type { ProblemError, Unreachable } from "./errors.js";
 import { Feed } from "./feed.js";
 import { fromJson } from "./json.js";
@@ -54,7 +55,7 @@ export async function* follow(
   for (;;) {
     const { url } = await connection.next(attempts, signal);
     const place = urlAt(url, { ...parameters, since: feed.since });
-    const stream = new Stream(webSocket, place, connection.apiKey);
+    const stream = new Stream(webSocket, place, connection.credentials);
     const stop = (): void => stream.close();
     signal?.addEventListener("abort", stop);
     try {
@@ -99,11 +100,11 @@ class Stream {
   #isOpen = true;
   #wake = (): void => {};
 
-  constructor(webSocket: WebSocketClass, url: string, apiKey: string | undefined) {
+  constructor(webSocket: WebSocketClass, url: string, credentials: Credentials | undefined) {
     const socket = new webSocket(url);
     socket.onopen = () => {
       // Browsers cannot set the Authorization header on a WebSocket.
-      if (apiKey !== undefined) socket.send(JSON.stringify({ key: apiKey }));
+      if (credentials) socket.send(JSON.stringify(credentials));
     };
     socket.onmessage = ({ data }: { data: string }) => this.#receive(data);
     socket.onclose = (ending: Ending) => this.#end(ending);

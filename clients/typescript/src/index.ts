@@ -6,6 +6,7 @@
 
 export type { BulkOptions, Outcome } from "./bulk.js";
 export * from "./client.js";
+export type { CredentialOptions } from "./credentials.js";
 export { isEdge, isNode, isPath, type Path, type Table } from "./cypher.js";
 export * from "./errors.js";
 export type { WebSocketClass } from "./events.js";

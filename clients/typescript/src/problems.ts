@@ -19,6 +19,7 @@ import {
   NotFound,
   NotLeader,
   Overloaded,
+  PasswordChangeRequired,
   PreconditionFailed,
   ProblemError,
   RateLimited,
@@ -53,6 +54,7 @@ const CLASSES = {
   not_found: NotFound,
   not_leader: NotLeader,
   overloaded: Overloaded,
+  password_change_required: PasswordChangeRequired,
   precondition_failed: PreconditionFailed,
   rate_limited: RateLimited,
   storage_full: StorageFull,
@@ -64,7 +66,7 @@ const CLASSES = {
   unauthorized: Unauthorized,
   unavailable: Unavailable,
   unsupported_media_type: UnsupportedMediaType,
-} satisfies Record<ProblemCode, typeof ProblemError>;
+} satisfies Record<ProblemCode | "password_change_required", typeof ProblemError>;
 
 /** Builds the error whose class matches the code of `problem`. */
 export function errorOf(problem: Problem): ProblemError {

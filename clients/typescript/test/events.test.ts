@@ -88,6 +88,14 @@ test("the API key is the first message, and no part of the URL", async () => {
   assert.equal(urls[0]?.href, "ws://a:1/v1/events?since=0");
 });
 
+test("a password is the first message of every connection, and no part of the URL", async () => {
+  const { urls, sent, ...options } = webSockets(["1", { closed: 1006 }], ["2"]);
+  const client = new Client(["a:1", "b:1"], { ...options, user: "ada", password: "secret" });
+  await take(client.events(), "2");
+  assert.deepEqual(sent, Array(2).fill('{"user":"ada","password":"secret"}'));
+  assert.doesNotMatch(urls.join(), /secret/);
+});
+
 test("what is not kept any more is said", async () => {
   const events = new Client("a:1", webSockets([{ closed: 4410 }])).events({ since: "1" });
   await assert.rejects(take(events, ""), HistoryCollected);

@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import {
   Client,
   Conflict,
   InvalidRequest,
   KotobaError,
   NotFound,
+  PasswordChangeRequired,
   PreconditionFailed,
   ProblemError,
   Timeout,
@@ -16,6 +18,11 @@ import { type Asked, cluster, lost, ok, problem, refused, STRANGER } from "./clu
 const ALICE = "bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje";
 const NODES = ["10.0.0.1:8080", "10.0.0.2:8080", "10.0.0.3:8080"];
 const DONE = ok({ cid: ALICE, version: ALICE, partition: 1, timestamp: "1795447000123.00000" });
+const STATUS = {
+  cluster_id: "ours",
+  partitions: { partition_count: 1 },
+  membership: { nodes: [] },
+};
 const LEADER = { leader: { node_id: "node3", address: "10.0.0.3:8080" } };
 
 function keysOf(asked: Asked[]): Set<string | null> {
@@ -70,6 +77,44 @@ test("a redirect is followed with the API key, and the leader remembered", async
   assert.deepEqual(asked.map(({ node }) => node).slice(1), ["10.0.0.3:8080", "10.0.0.3:8080"]);
   assert.ok(asked.every(({ headers }) => headers.get("Authorization") === "Bearer secret"));
   assert.ok(asked.every(({ parameters }) => parameters.get("forward") === "false"));
+});
+
+function basic(pair: string): string {
+  return `Basic ${Buffer.from(pair, "utf8").toString("base64")}`;
+}
+
+test("a password follows a redirect, in UTF-8, and is not shown", async () => {
+  const { fetch, asked } = cluster(problem(307, "not_leader", LEADER), DONE);
+  const client = new Client(NODES.slice(0, 2), { fetch, user: "zoë", password: "ことば:secret" });
+  await client.updateNode(ALICE, { age: 31 });
+  const sent = asked.map(({ headers }) => headers.get("Authorization"));
+  assert.deepEqual(sent, Array(2).fill(basic("zoë:ことば:secret")));
+  assert.doesNotMatch(inspect(client, { showHidden: true }) + JSON.stringify(client), /secret/);
+});
+
+test("a required change of password works although discovery is refused", async () => {
+  const fetch = (async (_: string, { headers, body }: RequestInit) => {
+    if ((headers as Headers).get("Authorization") === basic("ada:new")) return ok(STATUS)();
+    if (String(body).includes('{"old":"old","new":"new"}')) return ok({})();
+    return problem(403, "password_change_required")();
+  }) as typeof globalThis.fetch;
+  const client = new Client(NODES, { fetch, user: "ada", password: "old" });
+  const view = client.using({ timeoutMs: 5_000 });
+  await assert.rejects(client.cypher("RETURN 1"), PasswordChangeRequired);
+  await client.changePassword("new");
+  assert.equal((await view.status()).cluster_id, "ours");
+});
+
+test("unusable credentials are refused without being shown", () => {
+  const isDiscreet = (error: Error) => error instanceof TypeError && !/secret/.test(error.message);
+  for (const options of [
+    { user: "ada" },
+    { password: "secret" },
+    { user: "ada", password: "secret", apiKey: "key" },
+    { user: "ada:secret", password: "" },
+  ])
+    assert.throws(() => new Client(NODES, options), isDiscreet);
+  assert.throws(() => new Client("http://ada:secret@10.0.0.1:8080"), isDiscreet);
 });
 
 test("a leader out of reach is reached through another node", async () => {
