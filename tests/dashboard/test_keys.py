@@ -27,6 +27,7 @@ def test_the_first_key_enables_authentication_and_views_follow_the_role(
     admin.get_by_role("button", name="I have saved it").click()
 
     reader = visitor.open(url)
+    reader.get_by_role("button", name="Use an API key").click()
     sign_in(reader, "kotoba_nonsense")
     expect(reader.get_by_role("alert")).to_contain_text("unknown")
     sign_in(reader, secret)
@@ -47,7 +48,7 @@ def test_the_first_key_enables_authentication_and_views_follow_the_role(
     expect(keys(admin)).not_to_contain_text("shop")
     expect(reader.get_by_role("alert")).to_contain_text("was revoked")
     admin.get_by_role("button", name="Sign out").click()
-    expect(admin.get_by_role("heading", name="Enter an API key")).to_be_visible()
+    expect(admin.get_by_role("heading", name="Sign in")).to_be_visible()
 
 
 def keys(page: Any) -> Any:
@@ -67,4 +68,4 @@ def make_key(page: Any, name: str, role: str) -> str:
 
 def sign_in(page: Any, key: str) -> None:
     page.get_by_label("API key").fill(key)
-    page.get_by_role("button", name="Open").click()
+    page.get_by_role("button", name="Sign in").click()

@@ -3,7 +3,7 @@
 import { ActivityPage } from "./activity/page.js";
 import { Band } from "./cluster/band.js";
 import { madeKey } from "./cluster/keys.js";
-import { cluster, isAdmin, wantsKey } from "./cluster/live.js";
+import { cluster, isAdmin, refusal } from "./cluster/live.js";
 import { ClusterActions, ClusterPage } from "./cluster/page.js";
 import { ClusterPanel } from "./cluster/panel.js";
 import { Complaint } from "./complaint.js";
@@ -21,7 +21,7 @@ const CONTENTS = {
 };
 
 export function App() {
-  if (wantsKey.value && madeKey.value === undefined) return <SignIn />;
+  if (refusal.value && madeKey.value === undefined) return <SignIn />;
   const isCluster = page.value === "cluster";
   const Content = CONTENTS[page.value];
   return (

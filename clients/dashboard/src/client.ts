@@ -1,19 +1,20 @@
 /** Client for the cluster that served this page. It fails over if that server goes down. */
 
-import { Client } from "kotoba-client";
+import { Client, type CredentialOptions } from "kotoba-client";
 
-const KEY = "kotoba.key";
+const CREDENTIALS = "kotoba.credentials";
 
-/** The API key, stored only for the lifetime of this tab. */
-export const apiKey = sessionStorage.getItem(KEY) ?? undefined;
+/** The API key, or the name and password. They are stored only for the lifetime of this tab. */
+export const credentials: CredentialOptions | undefined =
+  JSON.parse(sessionStorage.getItem(CREDENTIALS) ?? "null") ?? undefined;
 
 const troubleListeners = new Set<() => void>();
 
 /** The page is at `/` or `/dashboard`, below the path prefix of a reverse proxy if there is one. */
-const root = new URL(".", location.href).href;
+export const root = new URL(".", location.href).href;
 
 export const client = new Client(root, {
-  apiKey,
+  ...credentials,
   onRetry: () => troubleListeners.forEach((listener) => listener()),
 });
 
@@ -22,13 +23,13 @@ export function onTrouble(listener: () => void): void {
   troubleListeners.add(listener);
 }
 
-export function useKey(key: string): void {
-  sessionStorage.clear(); // discard data from the previous key
-  sessionStorage.setItem(KEY, key);
+export function signIn(given: CredentialOptions): void {
+  sessionStorage.clear(); // discard data from the previous user or key
+  sessionStorage.setItem(CREDENTIALS, JSON.stringify(given));
   location.reload();
 }
 
-export function forgetKey(): void {
+export function signOut(): void {
   sessionStorage.clear();
   location.reload();
 }

@@ -1,7 +1,8 @@
 /** Error notification for failed user actions that no other component reports. */
 
 import { signal } from "@preact/signals";
-import { KotobaError, Unauthorized } from "kotoba-client";
+import { KotobaError } from "kotoba-client";
+import { isRefusal } from "./cluster/live.js";
 import { CloseIcon, WarningIcon } from "./icons.js";
 
 const complaint = signal("");
@@ -9,8 +10,8 @@ const complaint = signal("");
 addEventListener("unhandledrejection", (event) => {
   if (!(event.reason instanceof KotobaError)) return;
   event.preventDefault();
-  // The sign-in page handles a missing or invalid key.
-  if (!(event.reason instanceof Unauthorized)) complaint.value = event.reason.message;
+  // The sign-in page handles missing or invalid credentials.
+  if (!isRefusal(event.reason)) complaint.value = event.reason.message;
 });
 
 export function Complaint() {

@@ -1,11 +1,11 @@
 /** Dashboard entry point: renders the application and starts the background watchers. */
 
-import { KotobaError, Unauthorized } from "kotoba-client";
+import { KotobaError } from "kotoba-client";
 import { render } from "preact";
 import { watchChanges } from "./activity/changes.js";
 import { watchLatency } from "./activity/latency.js";
 import { App } from "./app.js";
-import { findRole, watchCluster } from "./cluster/live.js";
+import { findRole, isRefusal, watchCluster } from "./cluster/live.js";
 import { countAll } from "./graph/contents.js";
 import { watchSelection } from "./graph/details.js";
 import { findSample } from "./graph/sample.js";
@@ -31,6 +31,6 @@ async function loadContents(): Promise<void> {
     await keepOpeningView();
   } catch (error) {
     if (!(error instanceof KotobaError)) throw error;
-    if (!(error instanceof Unauthorized)) setTimeout(() => void loadContents(), AGAIN_MS);
+    if (!isRefusal(error)) setTimeout(() => void loadContents(), AGAIN_MS);
   }
 }

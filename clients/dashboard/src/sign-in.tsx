@@ -1,48 +1,163 @@
-/** Sign-in page for clusters that require an API key. */
+/** Signing in with a name and password or an API key, a required change of password, signing out. */
 
-import { apiKey, forgetKey, useKey } from "./client.js";
+import { useSignal } from "@preact/signals";
+import { Client, type CredentialOptions, PasswordChangeRequired } from "kotoba-client";
+import type { ComponentChildren } from "preact";
+import { useEffect, useRef } from "preact/hooks";
+import { credentials, root, signIn, signOut } from "./client.js";
+import { refusal } from "./cluster/live.js";
+
+const PATIENCE_MS = 5_000;
 
 export function SignIn() {
+  const isExpired = refusal.value instanceof PasswordChangeRequired;
+  /** The credentials of a user who must change the password. */
+  const expired = useSignal(isExpired ? credentials : undefined);
+  const usesKey = useSignal(credentials?.apiKey !== undefined);
+  const earlier = useSignal(credentials && !isExpired ? refusal.value?.message : undefined);
+  if (expired.value) return <NewPassword expired={expired.value} />;
+
+  /** Checks the credentials once, because a page loaded with wrong ones fails several logins. */
+  const check = async (given: CredentialOptions): Promise<void> => {
+    try {
+      await clientOf(given).status();
+      signIn(given);
+    } catch (error) {
+      if (!(error instanceof PasswordChangeRequired)) throw error;
+      expired.value = given;
+    }
+  };
+  const toggle = (): void => {
+    usesKey.value = !usesKey.value;
+    earlier.value = undefined;
+  };
+  const other = (
+    <button type="button" class="link" onClick={toggle}>
+      {usesKey.value ? "Use a name and password" : "Use an API key"}
+    </button>
+  );
+  const shared = { title: "Sign in", action: "Sign in", wrong: earlier.value, other };
+  return usesKey.value ? (
+    <Form key="key" {...shared} onSubmit={(field) => check({ apiKey: field("key").trim() })}>
+      <Field label="API key" name="key" autocomplete="off" />
+    </Form>
+  ) : (
+    <Form
+      key="user"
+      {...shared}
+      onSubmit={(field) => check({ user: field("user").trim(), password: field("password") })}
+    >
+      <label>
+        Name
+        <input
+          name="user"
+          required
+          autocomplete="username"
+          autocapitalize="off"
+          spellcheck={false}
+        />
+      </label>
+      <Field label="Password" name="password" autocomplete="current-password" />
+    </Form>
+  );
+}
+
+function NewPassword({ expired }: { expired: CredentialOptions }) {
+  const change = async (field: (name: string) => string): Promise<void> => {
+    const password = field("password");
+    if (password !== field("again")) throw new Error("The passwords differ.");
+    await clientOf(expired).changePassword(password);
+    signIn({ ...expired, password });
+  };
+  const cancel = (
+    <button type="button" class="link" onClick={signOut}>
+      Cancel
+    </button>
+  );
+  return (
+    <Form title="Choose a new password" action="Change password" other={cancel} onSubmit={change}>
+      <p>
+        The password of <b>{expired.user}</b> must be changed before it can be used.
+      </p>
+      <Field label="New password" name="password" autocomplete="new-password" />
+      <Field label="New password again" name="again" autocomplete="new-password" />
+    </Form>
+  );
+}
+
+function clientOf(given: CredentialOptions): Client {
+  return new Client(root, { ...given, timeoutMs: PATIENCE_MS });
+}
+
+interface FormProps {
+  title: string;
+  action: string;
+  /** The error to show until the form is submitted. */
+  wrong?: string | undefined;
+  /** The alternative to submitting. */
+  other: ComponentChildren;
+  onSubmit: (field: (name: string) => string) => Promise<void>;
+  children: ComponentChildren;
+}
+
+function Form({ title, action, wrong, other, onSubmit, children }: FormProps) {
+  const why = useSignal(wrong);
+  const isBusy = useSignal(false);
+  const form = useRef<HTMLFormElement>(null);
+  useEffect(() => form.current?.querySelector("input")?.focus(), []);
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
-    const key = new FormData(event.currentTarget as HTMLFormElement).get("key");
-    if (typeof key === "string" && key.trim()) useKey(key.trim());
+    const fields = new FormData(event.currentTarget as HTMLFormElement);
+    why.value = undefined;
+    isBusy.value = true;
+    void onSubmit((name) => String(fields.get(name)))
+      .catch((error: Error) => (why.value = error.message))
+      .finally(() => (isBusy.value = false));
   };
   return (
     <main class="sign-in">
-      <form onSubmit={submit}>
-        <h1>Enter an API key</h1>
-        <p>Any role can read. Writing needs a writer key, and changing the cluster an admin key.</p>
-        {apiKey !== undefined && (
+      <form ref={form} method="post" onSubmit={submit}>
+        <h1>{title}</h1>
+        {children}
+        {why.value && (
           <p class="wrong" role="alert">
-            This key is unknown, was revoked, or has expired.
+            {why.value}
           </p>
         )}
-        <input
-          name="key"
-          type="password"
-          required
-          autoFocus
-          placeholder="API key"
-          aria-label="API key"
-          autocomplete="off"
-        />
         <div class="buttons">
-          <button type="submit" class="main">
-            Open
+          <button type="submit" class="main" disabled={isBusy.value}>
+            {action}
           </button>
-          <span class="quiet">Kept in this tab only.</span>
+          {other}
         </div>
+        <p class="quiet">Credentials are kept in this tab only.</p>
       </form>
     </main>
   );
 }
 
-export function SignOut() {
-  if (apiKey === undefined) return null;
+/** A field for a secret. */
+function Field({ label, ...input }: { label: string; name: string; autocomplete: string }) {
   return (
-    <button type="button" class="link" onClick={forgetKey}>
-      Sign out
-    </button>
+    <label>
+      {label}
+      <input type="password" required {...input} />
+    </label>
+  );
+}
+
+export function SignOut() {
+  if (credentials === undefined) return null;
+  return (
+    <>
+      {credentials.user && (
+        <span>
+          as <b>{credentials.user}</b>
+        </span>
+      )}
+      <button type="button" class="link" onClick={signOut}>
+        Sign out
+      </button>
+    </>
   );
 }

@@ -1,9 +1,9 @@
 /** Browser storage for the history and settings. */
 
-import { apiKey } from "./client.js";
+import { credentials } from "./client.js";
 
-/** What is stored under an API key is private to it, so it is cleared along with the key. */
-const storage = apiKey === undefined ? localStorage : sessionStorage;
+/** What a user or an API key stores is private, so it is cleared along with the credentials. */
+const storage = credentials === undefined ? localStorage : sessionStorage;
 
 export function readList<Item>(name: string): Item[] {
   try {

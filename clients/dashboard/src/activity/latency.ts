@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import { KotobaError } from "kotoba-client";
 import { client } from "../client.js";
-import { cluster } from "../cluster/live.js";
+import { cluster, refusal } from "../cluster/live.js";
 
 export const EVERY_S = 5;
 const SHOWN = 60;
@@ -27,7 +27,7 @@ export function watchLatency(): void {
     latency.value = found ?? latency.value;
   };
   setInterval(() => {
-    if (document.hidden) return;
+    if (document.hidden || refusal.peek()) return;
     look().catch((error: unknown) => {
       if (!(error instanceof KotobaError)) throw error; // the health banner reports it
     });

@@ -3,7 +3,7 @@
 import { signal, useSignal } from "@preact/signals";
 import type { CreatedKey, Key, KeyRole, KeysAnswer } from "kotoba-client";
 import { useEffect } from "preact/hooks";
-import { apiKey, client, useKey } from "../client.js";
+import { client, credentials, signIn } from "../client.js";
 import { Command, Confirm } from "../parts.js";
 
 /** A new key, shown only once. It blocks the sign-in page until the user confirms saving it. */
@@ -28,13 +28,13 @@ export function Keys() {
       body: { name, role },
     })) as CreatedKey;
     // The first key enables authentication, so this page cannot list keys without it.
-    if (apiKey === undefined) return;
+    if (credentials === undefined) return;
     await list();
   };
   return (
     <section class="keys">
       <h2>API keys</h2>
-      {keys.value.length === 0 && (
+      {credentials === undefined && keys.value.length === 0 && (
         <p class="quiet">
           Authentication is off, so every client has full access. Creating the first key, which has
           the admin role, turns it on.
@@ -71,7 +71,7 @@ export function Keys() {
         <Made made={madeKey.value} />
       ) : (
         <NewKey
-          isFirst={keys.value.length === 0}
+          isFirst={credentials === undefined}
           onCreate={(name, role) => void create(name, role).catch(tell)}
         />
       )}
@@ -118,7 +118,7 @@ function NewKey({
 function Made({ made: { key, name } }: { made: CreatedKey }) {
   const done = (): void => {
     madeKey.value = undefined;
-    if (apiKey === undefined) useKey(key);
+    if (credentials === undefined) signIn({ apiKey: key });
   };
   return (
     <div role="status">

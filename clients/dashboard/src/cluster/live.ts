@@ -12,9 +12,10 @@ import {
   type MembersAnswer,
   type Partition,
   type PartitionsAnswer,
+  PasswordChangeRequired,
   Unauthorized,
 } from "kotoba-client";
-import { apiKey, client, onTrouble } from "../client.js";
+import { client, credentials, onTrouble } from "../client.js";
 
 const EVERY_MS = 1_000;
 const EXAMINED_EVERY_MS = 4_000;
@@ -42,7 +43,8 @@ export const isMovingPaused = computed(() =>
 );
 export const clock = signal(Date.now());
 export const isLost = signal(false);
-export const wantsKey = signal(false);
+/** Set once the cluster refuses the credentials of this page, or their absence. */
+export const refusal = signal<Unauthorized | PasswordChangeRequired>();
 /** Cluster events since the page was opened, newest first. */
 export const happened = signal<readonly ClusterEvent[]>([]);
 
@@ -75,9 +77,14 @@ async function look(): Promise<void> {
       isLost.value = false;
     });
   } catch (error) {
-    if (error instanceof Unauthorized) wantsKey.value = true;
+    if (isRefusal(error)) refusal.value = error;
     else isLost.value = true;
   }
+}
+
+/** Returns whether only signing in again can help. A retry would count as a failed login. */
+export function isRefusal(error: unknown): error is Unauthorized | PasswordChangeRequired {
+  return error instanceof Unauthorized || error instanceof PasswordChangeRequired;
 }
 
 async function read(): Promise<Cluster> {
@@ -139,7 +146,7 @@ function after({ type, node_id, partition, term = 0 }: ClusterEvent, known: Clus
 }
 
 export function watchCluster(): void {
-  const isWatched = (): boolean => !document.hidden && !wantsKey.value;
+  const isWatched = (): boolean => !document.hidden && !refusal.value;
   onTrouble(() => void refresh());
   void refresh();
   void examine();
@@ -150,14 +157,16 @@ export function watchCluster(): void {
   setInterval(() => {
     if (isWatched()) void examine();
   }, EXAMINED_EVERY_MS);
-  document.addEventListener("visibilitychange", () => void refresh());
+  document.addEventListener("visibilitychange", () => {
+    if (isWatched()) void refresh();
+  });
 }
 
 /** True if this page is known to have administrator rights. */
-export const isAdmin = signal(apiKey === undefined);
+export const isAdmin = signal(credentials === undefined);
 
 export async function findRole(): Promise<void> {
-  if (apiKey === undefined) return;
+  if (credentials === undefined) return;
   try {
     await client.request("GET", "/v1/keys");
     isAdmin.value = true;

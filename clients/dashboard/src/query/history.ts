@@ -1,9 +1,14 @@
-/** Query history of this browser, newest first. */
+/** Query history of this browser, newest first. What may hold a password is never stored. */
 
 import { signal } from "@preact/signals";
 import { readList, writeList } from "../storage.js";
 
 const HISTORY_MAX = 30;
+/**
+ * Matches text that may contain a password. It errs on the safe side: a mistyped statement does not
+ * parse, and any parameter may be used as a password later.
+ */
+const SENSITIVE = /password|\b(create|replace|alter|current)\s+user\b|:\s*params?\s+\S/i;
 
 export const history = signal<readonly string[]>(readList("history"));
 
@@ -28,5 +33,8 @@ export function forgetHistory(): void {
 
 function keep(queries: readonly string[]): void {
   history.value = queries;
-  writeList("history", queries);
+  writeList(
+    "history",
+    queries.filter((query) => !SENSITIVE.test(query)),
+  );
 }
