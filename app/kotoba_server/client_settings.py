@@ -29,7 +29,7 @@ __all__ = [
 ]
 
 PREFIX: Final = "KOTOBA_"
-VARIABLES_ONLY: Final = frozenset({"admin_key", "api_key"})
+VARIABLES_ONLY: Final = frozenset({"admin_key", "api_key", "password"})
 """Settings without an option: a command line is visible to every user of the machine."""
 
 KEY_CHARACTERS_MIN: Final = 32
@@ -87,7 +87,8 @@ def _url(text: str) -> str:
     """Check a URL. Without a scheme it needs a port, because a bare word is probably a mistake."""
     url = f"http://{text}" if re.fullmatch(r"[^/]+:[0-9]+/?", text) else text
     if not re.fullmatch(r"https?://[^/\s]+/?", url) or not _names_a_place(url):
-        raise ValueError(f"must be like http://127.0.0.1:8080 or 127.0.0.1:8080, not {text!r}")
+        shown = re.sub(r"(?s)(?:(?<=://)|^(?!\w+://)).*@", "", text)  # without a password
+        raise ValueError(f"must be like http://127.0.0.1:8080 or 127.0.0.1:8080, not {shown!r}")
     return text.rstrip("/")
 
 
@@ -106,6 +107,28 @@ def _key_file(text: str) -> Path:
     return Path(text)
 
 
+def _user(name: str) -> str:
+    if ":" in name:
+        raise ValueError("give only the name, without a colon or a password")
+    if not (name and name.isprintable()):
+        raise ValueError("a name has one or more printable characters")
+    return name
+
+
+def _password(text: str) -> str:
+    if re.search("[\ud800-\udfff]", text):
+        raise ValueError("the password is not UTF-8 text")
+    return text
+
+
+def _password_in(path: Path) -> str:
+    """Read the password that is the file's only line. Spaces are part of it."""
+    try:
+        return _password(path.read_text("utf-8-sig", "surrogateescape").rstrip("\r\n"))
+    except OSError as error:
+        raise ValueError(f"cannot read {path}: {(error.strerror or '').lower()}") from None
+
+
 def _read_by(read: Callable[[str], Any], description: str) -> Mapping[str, Any]:
     """Build field metadata. ``read`` converts the given text, or raises ValueError."""
     return {"description": description, "read": read}
@@ -117,6 +140,7 @@ class ClientSettings:
 
     url: str = field(
         default="http://127.0.0.1:8080",
+        repr=False,  # it may contain a password
         metadata=_read_by(
             _urls,
             "Any server of the cluster, or a comma-separated list, of which the first that is "
@@ -137,6 +161,24 @@ class ClientSettings:
     api_key: str | None = field(
         default=None,
         metadata=_read_by(check_key, "The API key itself. The file takes precedence."),
+        repr=False,
+    )
+    user: str | None = field(
+        default=None,
+        metadata=_read_by(
+            _user,
+            "Your user name, instead of an API key. If both are variables, the key is used.",
+        ),
+    )
+    password_file: Path | None = field(
+        default=None, metadata=_read_by(Path, "File with the user's password.")
+    )
+    password: str | None = field(
+        default=None,
+        metadata=_read_by(
+            _password,
+            "The password itself. The file takes precedence. Without either, `kotoba` asks.",
+        ),
         repr=False,
     )
 
@@ -164,6 +206,15 @@ class ClientSettings:
     def key(self) -> str | None:
         """The API key to send with requests."""
         return self.api_key if self.key_file is None else key_in(self.key_file)
+
+    def read_password(self) -> str | None:
+        """Return the user's password, if a setting has it. Raises :class:`SettingError`."""
+        if self.password_file is None:
+            return self.password
+        try:
+            return _password_in(self.password_file)
+        except ValueError as error:
+            raise SettingError(f"--password-file: {error}") from None
 
     @property
     def urls(self) -> list[str]:

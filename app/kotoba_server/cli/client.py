@@ -22,7 +22,7 @@ from kotoba_server.cli.options import AS_JSON, WATCH, Version, new_app
 from kotoba_server.cli.restore import restore
 from kotoba_server.cli.standby import standby
 from kotoba_server.cli.transactions import transactions_app
-from kotoba_server.command_errors import Misused
+from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["client_app"]
 
@@ -52,6 +52,21 @@ def _client(
             help="File with your API key; or the key itself in KOTOBA_API_KEY.", metavar="FILE"
         ),
     ] = None,
+    user: Annotated[
+        str | None,
+        typer.Option(
+            "--user",
+            "--username",
+            "-u",
+            help="Your user name; also KOTOBA_USER. The password is prompted for, unless "
+            "--password-file or KOTOBA_PASSWORD has it.",
+            metavar="NAME",
+        ),
+    ] = None,
+    password_file: Annotated[
+        str | None, typer.Option(help="File with the user's password.", metavar="FILE")
+    ] = None,
+    password: Annotated[str | None, typer.Option("--password", "-p", hidden=True)] = None,
     tls_ca: Annotated[
         Path | None,
         typer.Option(
@@ -71,10 +86,16 @@ def _client(
     kotoba members --watch
     kotoba events
 
-    Any server will do: kotoba follows redirects to leaders. --url, --key-file and --tls-ca may also
-    follow the command: kotoba status --url http://127.0.0.1:8081
+    Any server will do: kotoba follows redirects to leaders. The options below may also follow the
+    command: kotoba status --url http://127.0.0.1:8081
     """
-    context.obj = connect({"url": url, "key_file": key_file, "tls_ca": tls_ca})
+    if password is not None:  # the option of cypher-shell
+        raise CommandFailed(
+            "a command line is visible to every user of the machine; leave out the password to be "
+            "asked for it, set KOTOBA_PASSWORD, or use --password-file FILE",
+            exit_code=2,
+        )
+    context.obj = connect(context.params)
 
 
 _JSON_ARGUMENT: Final = "JSON, or @file, or - for stdin."

@@ -113,7 +113,7 @@ def _ask(context: typer.Context, path: str, field: str) -> list[dict[str, Any]]:
 
     try:
         found: list[dict[str, Any]] = request(
-            connect(context.find_root().params), "GET", path, answer_s=ANSWER_S
+            connect(context.find_root().params, may_prompt=False), "GET", path, answer_s=ANSWER_S
         )[field]
     except CommandFailed:
         return []

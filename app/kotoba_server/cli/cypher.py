@@ -57,6 +57,9 @@ def cypher(
             help="How long a statement may take. Default: the server's, 60 s.", metavar="N"
         ),
     ] = None,
+    change_password: Annotated[
+        bool, typer.Option("--change-password", help="Ask for a new password for --user, and exit.")
+    ] = False,
 ) -> None:
     """Read and write in Cypher.
 
@@ -73,8 +76,13 @@ def cypher(
     and properties. :help lists the commands.
     """
     from kotoba_server.cli.exports.targets import STDOUT, TABLE_FORMATS, target_of
-    from kotoba_server.cli.shell.session import run
+    from kotoba_server.cli.shell.session import run, run_password_change
 
+    if change_password:
+        if statements is not None:
+            raise Misused("--change-password does not go with statements")
+        run_password_change(context.obj)
+        return
     target = None
     if output is not None or format_ is not None:
         if as_json:

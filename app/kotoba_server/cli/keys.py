@@ -40,6 +40,10 @@ def _keys_create(
         str | None,
         typer.Option(help="After 90d, 12h or 30m, or at a time. Default: never.", metavar="TIME"),
     ] = None,
+    database: Annotated[
+        list[str] | None,
+        typer.Option(help="Limit the key to this database; may be repeated.", metavar="NAME"),
+    ] = None,
 ) -> None:
     """Create an API key. It is printed only once, alone on stdout.
 
@@ -47,11 +51,12 @@ def _keys_create(
       kotoba keys create shop --role writer --expires 90d > shop.key
       kotoba --key-file shop.key status
 
-    The first key of a cluster must be an admin's; from then on every client needs one.
+    In a cluster without users, the first key must be an admin's; from then on every client needs
+    credentials.
     """
     from kotoba_server.cli.commands.keys import create
 
-    create(context.obj, name, role, expires)
+    create(context.obj, name, role, expires, database or [])
 
 
 @keys_app.command("list")

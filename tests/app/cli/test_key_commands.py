@@ -13,7 +13,7 @@ import respx
 
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from kotoba_server.cli.connection.api_key import use_key
+from kotoba_server.cli.connection.credentials import use_credentials
 
 URL = "http://127.0.0.1:8080"
 MINE = "0123456789abcdef" * 4
@@ -29,7 +29,7 @@ KEY: dict[str, Any] = {
 @pytest.fixture(autouse=True)
 def _no_key() -> Iterator[None]:
     yield
-    use_key(None)
+    use_credentials({})
 
 
 def kotoba(*arguments: str) -> int:
@@ -47,6 +47,19 @@ def test_a_new_key_is_the_only_output_on_stdout(capsys: pytest.CaptureFixture[st
     assert (asked["name"], asked["role"]) == ("shop", "writer")
     until = datetime.fromisoformat(asked["expires_at"]) - datetime.now(UTC)
     assert timedelta(days=89) < until < timedelta(days=91)
+
+
+@respx.mock
+def test_a_key_is_limited_to_databases_only_on_request(capsys):
+    route = respx.post(f"{URL}/v1/keys").respond(201, json={**KEY, "key": "kotoba_new"})
+    create = ("keys", "create", "shop", "--role", "writer")
+    assert kotoba(*create) == kotoba(*create, "--database", "shop", "--database=crm") == 0
+    sent = [json.loads(call.request.content).get("databases", "absent") for call in route.calls]
+    assert sent == ["absent", ["shop", "crm"]]
+    respx.get(f"{URL}/v1/keys").respond(json={"keys": [KEY, {**KEY, "databases": sent[1]}]})
+    capsys.readouterr()
+    assert kotoba("keys", "list") == 0
+    assert "shop, crm" in capsys.readouterr().out
 
 
 def test_an_invalid_expiry_time_is_refused(capsys: pytest.CaptureFixture[str]) -> None:

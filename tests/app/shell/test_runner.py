@@ -112,6 +112,25 @@ def test_the_prompt_waits_for_a_semicolon_survives_errors_and_keeps_history(
     assert (tmp_path / HISTORY).stat().st_mode & 0o077 == 0
 
 
+def test_a_password_reaches_neither_the_history_file_nor_an_error(
+    runner, asked, tmp_path, monkeypatch, capsys
+):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    typed = [
+        "CREATE USER ada SET\rPASSWORD 'hunter22' wrong;",
+        "alter user ada set\rpasword 'hunter22' wrong;",
+        ":param secret=hunter22",
+        "RETURN 1;",
+        ":exit",
+    ]
+    with create_pipe_input() as keys, create_app_session(keys, DummyOutput()):
+        keys.send_text("\r".join([*typed, ""]))
+        assert converse(runner, URL) == 0
+    history = (tmp_path / HISTORY).read_text()
+    assert (len(asked), "RETURN 1" in history, "hunter22" in history) == (3, True, False)
+    assert capsys.readouterr().err == "kotoba: SyntaxError: no m (line 2, column 3)\n" * 2
+
+
 @pytest.mark.parametrize(
     ("typed", "offered"),
     [

@@ -15,6 +15,7 @@ import orjson
 from cluster_core.graph.model.car import BadBlock
 from kotoba_server.cli.bulk_io.progress import Meter, duration_text, metered
 from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing, write_errors
 from kotoba_server.cli.exports.delimited import DELIMITERS
 from kotoba_server.cli.exports.exporter import Exported, Exporter
@@ -90,6 +91,7 @@ async def _read(
     url: str, options: ExportOptions, files: dict[str, _GraphFile], car: BinaryIO | None
 ) -> Exported:
     nodes, edges = (files[what].add if what in files else None for what in ("nodes", "edges"))
+    credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
             exporter = Exporter(api, meter, connections=options.connections, as_of=options.as_of)

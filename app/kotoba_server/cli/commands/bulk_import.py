@@ -53,6 +53,7 @@ from kotoba_server.cli.bulk_io.progress import Meter, metered
 from kotoba_server.cli.bulk_io.reading import check_header
 from kotoba_server.cli.bulk_io.resume.reruns import Reruns
 from kotoba_server.cli.connection.api import Api, GaveUp
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import close_to_others, write_privately
 
@@ -114,6 +115,7 @@ async def _load(
     inputs: list[Input] = [*sources, *foreign_keys(options.foreign_keys, sources, ledger)]
     if options.create_missing_nodes:
         inputs += missing_nodes(inputs, options.missing_labels, ledger)
+    credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
             await api.wait_for_cluster()

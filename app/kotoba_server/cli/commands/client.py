@@ -17,7 +17,7 @@ from rich.segment import Segment
 
 from kotoba_client import AsyncClient, KotobaError, Resolved
 from kotoba_server.cli.commands.tables import print_events_line, print_result, print_status
-from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.connection.single_request import failure_line, request
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -134,7 +134,7 @@ async def _follow(
     chosen = [name for name in (types or "").split(",") if name]
     output = console()
     try:
-        async with AsyncClient(url, api_key=api_key(), tls=tls_for(url)) as cluster:
+        async with AsyncClient(url, **credentials(), tls=tls_for(url)) as cluster:
             async for event in cluster.events(*chosen, since=since, entities=entities):
                 if as_json:
                     print(msgspec.json.encode(event).decode(), flush=True)

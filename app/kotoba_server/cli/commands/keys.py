@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Final
 from urllib.parse import quote
@@ -11,7 +12,7 @@ from urllib.parse import quote
 from rich.table import Table
 
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
 
@@ -20,15 +21,22 @@ __all__ = ["create", "revoke", "show"]
 _UNITS: Final = {"m": "minutes", "h": "hours", "d": "days"}
 
 
-def create(url: str, name: str, role: str, expires: str | None) -> None:
+def create(
+    url: str, name: str, role: str, expires: str | None, databases: Sequence[str] = ()
+) -> None:
     """Create a key. Only the key goes to stdout; the explanation goes to stderr."""
     expires_at = None if expires is None else _time_of(expires)
-    body = {"name": name, "role": role, "expires_at": expires_at}
+    body: dict[str, object] = {"name": name, "role": role, "expires_at": expires_at}
+    if databases:  # an older server refuses the field
+        body["databases"] = databases
     made = request(url, "POST", "/v1/keys", body=body)
     print(made["key"])
     until = f", until {made['expires_at']}" if made["expires_at"] else ""
-    print(f"{role} key {made['id']} of {name}{until}; it is not shown again", file=sys.stderr)
-    if api_key() is None:
+    limit = f" for {', '.join(databases)}" if databases else ""
+    print(
+        f"{role} key {made['id']} of {name}{limit}{until}; it is not shown again", file=sys.stderr
+    )
+    if not credentials():
         print(
             "from now on every client needs a key: set KOTOBA_API_KEY to this one", file=sys.stderr
         )
@@ -42,16 +50,18 @@ def show(url: str, *, as_json: bool) -> None:
         return
     if not answer["keys"]:
         console().print(
-            "there are no keys: every client may do everything; the first is made with\n"
-            "  kotoba keys create NAME --role admin"
+            f"there are no keys{'' if credentials() else ': every client may do everything'}; "
+            "the first is made with\n  kotoba keys create NAME --role admin"
         )
         return
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
-    for column in ("id", "name", "role", "created", "expires"):
+    has_limits = any(key.get("databases") for key in answer["keys"])
+    for column in ("id", "name", "role", "created", "expires", *["databases"] * has_limits):
         table.add_column(column)
     for key in answer["keys"]:
         expires = key["expires_at"] or "never"
-        table.add_row(key["id"], key["name"], key["role"], key["created_at"], expires)
+        limits = [", ".join(key.get("databases") or "*")] * has_limits
+        table.add_row(key["id"], key["name"], key["role"], key["created_at"], expires, *limits)
     console().print(table)
 
 

@@ -22,7 +22,7 @@ from kotoba_server.cli.bulk_io.loading.restore_progress import (
 from kotoba_server.cli.bulk_io.progress import metered
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
 
@@ -73,9 +73,9 @@ def _watched(url: str, status: Status) -> Status:
     try:
         return asyncio.run(poll())
     except CommandFailed as error:
-        if not (status["api_keys"] and api_key() is None and str(error).startswith("unauthorized")):
+        if not (status["api_keys"] and not credentials() and str(error).startswith("unauthorized")):
             raise
-        # The last step restores the API keys, which locks out a client without one.
+        # The last step restores the API keys and users, which locks out an anonymous client.
         return {**status, "state": "done", "nodes": None, "edges": None}
     except KeyboardInterrupt:
         why = "interrupted; the restore goes on, and kotoba restore --watch shows it"

@@ -17,7 +17,7 @@ import orjson
 
 from kotoba_client import AsyncClient, KotobaError, Request, RetryError, Unreachable
 from kotoba_client.routing import pause_s
-from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.connection.single_request import failure_line
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed
@@ -79,7 +79,7 @@ class Api:
         self._last_success = time.monotonic()
         self._cluster = AsyncClient(
             url,
-            api_key=api_key(),
+            **credentials(),
             tls=tls_for(url),
             timeout_s=patience_s,
             on_retry=lambda error: self._repeat(failure_line(error)),

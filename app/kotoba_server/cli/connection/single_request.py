@@ -12,7 +12,7 @@ import orjson
 
 from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
 from kotoba_client.routing import ANSWER_S_MAX
-from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed
 
@@ -22,7 +22,8 @@ _PROBE_S: Final = 1.0
 """The client adds another second for the network."""
 
 _ADVICE: Final = {
-    "unauthorized": "; set KOTOBA_API_KEY, or use kotoba --key-file FILE",
+    "unauthorized": "; use kotoba --user NAME or --key-file FILE, or set KOTOBA_API_KEY",
+    "password_change_required": "; change it: kotoba --user NAME cypher --change-password",
     "no_leader": "; who is missing: kotoba members",
     "forbidden": "; an admin makes one: kotoba keys create NAME --role ROLE",
 }
@@ -96,7 +97,7 @@ def request(
         timed=False,
     )
     try:
-        with Client(url, api_key=api_key(), tls=tls_for(url), timeout_s=0) as node:
+        with Client(url, **credentials(), tls=tls_for(url), timeout_s=0) as node:
             answer = node.ask(asked)
     except KotobaError as error:
         raise CommandFailed(failure_line(error)) from None
@@ -117,8 +118,14 @@ def failure_line(error: KotobaError) -> str:
         f"{problem.code or 'not a kotoba response'}: {problem.detail}"
         + (f" ({where})" if where else "")
         + (f" (retry in {error.retry_after_s:g} s)" if error.retry_after_s else "")
-        + _ADVICE.get(problem.code, "")
+        + _advice(problem.code)
     )
+
+
+def _advice(code: str) -> str:
+    if code in ("unauthorized", "forbidden") and "user" in credentials():
+        return "; your roles: SHOW CURRENT USER" if code == "forbidden" else ""
+    return _ADVICE.get(code, "")
 
 
 def _unreachable(url: str, why: Exception) -> str:

@@ -20,6 +20,7 @@ from pygments.lexers.graph import CypherLexer
 
 from kotoba_client import KotobaError
 from kotoba_server.cli.shell.formatting import quoted_name
+from kotoba_server.cli.shell.passwords import may_hold_password
 from kotoba_server.cli.shell.runner import Runner
 from kotoba_server.cli.shell.scripts import is_open
 from kotoba_server.command_errors import Misused
@@ -100,7 +101,15 @@ def _history() -> History:
         path.touch(mode=0o600)
     except (OSError, RuntimeError):  # no writable home folder
         return InMemoryHistory()
-    return FileHistory(path)
+    return _HistoryWithoutPasswords(path)
+
+
+class _HistoryWithoutPasswords(FileHistory):
+    """An entry that may hold a password can be recalled in this session, but is never stored."""
+
+    def store_string(self, string: str) -> None:
+        if not may_hold_password(string):
+            super().store_string(string)
 
 
 class Names(Completer):

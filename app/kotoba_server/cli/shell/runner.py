@@ -33,6 +33,7 @@ from kotoba_server.cli.shell.parameters import (
     parameters_of_expression,
     parameters_of_text,
 )
+from kotoba_server.cli.shell.passwords import may_hold_password
 from kotoba_server.cli.shell.scripts import Statement, statements_in
 from kotoba_server.cli.shell.transactions import Transaction
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -274,6 +275,8 @@ def _notice(notification: Mapping[str, Any], statement: Statement) -> str:
 
 
 def _located(told: str, statement: Statement, line: int, column: int) -> str:
+    if may_hold_password(statement.text):
+        return f"{told} (line {statement.line + line - 1}, column {column})"
     return f"{told} (line {statement.line + line - 1})\n{pointer(statement.text, line, column)}"
 
 

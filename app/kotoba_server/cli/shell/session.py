@@ -8,14 +8,15 @@ from typing import Any
 
 from kotoba_client import Client
 from kotoba_server.cli.commands.client import read_argument
-from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.cli.exports.targets import Target
+from kotoba_server.cli.shell.passwords import change_password, sign_in
 from kotoba_server.cli.shell.runner import Runner
 from kotoba_server.cli.shell.scripts import statements_in
 from kotoba_server.command_errors import Misused
 
-__all__ = ["run"]
+__all__ = ["run", "run_password_change"]
 
 
 def run(
@@ -28,7 +29,9 @@ def run(
     target: Target | None = None,
 ) -> int:
     """Run the script that ``text`` is or names, or else the prompt. Return the exit code."""
-    with Client(url, api_key=api_key(), tls=tls_for(url), timeout_s=0) as node:
+    with _client(url) as node:
+        if text is None and sys.stdin.isatty():
+            sign_in(node)
         runner = Runner(node, settings, as_json=as_json)
         for parameter in parameters:
             runner.set(parameter)
@@ -36,6 +39,16 @@ def run(
             return _session(runner, url, text, target)
         finally:
             runner.transaction.abort()
+
+
+def run_password_change(url: str) -> None:
+    """Ask for the user's new password, and set it."""
+    with _client(url) as node:
+        change_password(node)
+
+
+def _client(url: str) -> Client:
+    return Client(url, **credentials(), tls=tls_for(url), timeout_s=0)
 
 
 def _session(runner: Runner, url: str, text: str | None, target: Target | None) -> int:
