@@ -5,6 +5,8 @@
     KotobaError
     ├── RequestError              the caller must change the request
     │   ├── InvalidRequest        422  says what is wrong, and where
+    │   ├── Forbidden             403  the user or key lacks a privilege
+    │   │   └── PasswordChangeRequired  403  the user must first set a new password
     │   ├── NotFound              404
     │   ├── AlreadyExists         409
     │   ├── ConstraintViolated    409  a write violates a constraint
@@ -28,6 +30,7 @@
     │   │   ├── ClockCeiling      503  the clock waits for its ceiling to be durable
     │   │   └── CutOff            503  this server reaches no majority
     │   ├── Overloaded            503  a limit is reached
+    │   ├── LoginThrottled        429  too many wrong passwords from one address
     │   ├── Conflict              409  aborted by a conflict with another transaction
     │   ├── StorageFull           507
     │   └── ReadOnly              403  the cluster is a standby, or is fenced
@@ -59,6 +62,7 @@ __all__ = [
     "ConstraintViolated",
     "CutOff",
     "DependencyFailed",
+    "Forbidden",
     "HasEdges",
     "HeadersTooLarge",
     "HistoryCollected",
@@ -68,6 +72,7 @@ __all__ = [
     "InvalidRequest",
     "KeyMoved",
     "KotobaError",
+    "LoginThrottled",
     "NameTaken",
     "NoLeader",
     "NoNode",
@@ -76,6 +81,7 @@ __all__ = [
     "OutcomeUnknown",
     "Outdated",
     "Overloaded",
+    "PasswordChangeRequired",
     "PreconditionFailed",
     "ReadOnly",
     "Refused",
@@ -127,6 +133,24 @@ class InvalidRequest(RequestError):
     code = "invalid_request"
     status = 422
     title = "The request is not valid"
+
+
+class Forbidden(RequestError):
+    code = "forbidden"
+    status = 403
+    title = "Forbidden"
+
+
+class PasswordChangeRequired(Forbidden):
+    code = "password_change_required"
+    title = "The password must be changed"
+
+    def __init__(
+        self,
+        detail: str = "You must change your password first: "
+        "ALTER CURRENT USER SET PASSWORD FROM 'current password' TO 'new password'",
+    ) -> None:
+        super().__init__(detail)
 
 
 class NotFound(RequestError):
@@ -262,6 +286,12 @@ class Overloaded(RetryError):
     code = "overloaded"
     status = 503
     title = "Overloaded"
+
+
+class LoginThrottled(RetryError):
+    code = "rate_limited"
+    status = 429
+    title = "Too many requests"
 
 
 class Conflict(RetryError):

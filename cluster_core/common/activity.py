@@ -8,6 +8,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from cluster_core.common.principals import UNRESTRICTED, Principal
+
 __all__ = [
     "DATABASE",
     "ClientInfo",
@@ -37,6 +39,9 @@ class ClientInfo:
     on_gone: Callable[[], object] | None = None
     wants_notifications: bool = False
     """Fill ``CypherResult.notifications``, which may take reads beyond the statement's own."""
+    principal: Principal = UNRESTRICTED
+    on_login: Callable[[Principal], object] | None = None
+    """Called when a command, such as a password change, has given the client a new login."""
 
     def leave(self) -> None:
         """Stop this client's auto-commit statement. A commit that has begun is not interrupted."""

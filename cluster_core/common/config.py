@@ -412,15 +412,20 @@ class LimitConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyConfig:
-    """Settings of API keys. Their rate limits are in :class:`LimitConfig`."""
+    """Settings of API keys and users. Their rate limits are in :class:`LimitConfig`."""
 
     admin: bytes = b""
     """SHA-256 of the initial admin key. Without one, the cluster is open until the first key is
     created. It is stored at bootstrap, and a joining server takes it from the cluster.
     """
+    first_user: tuple[str, str] | None = field(default=None, repr=False)
+    """The name and password of the initial administrator. Like ``admin``, it applies only at
+    bootstrap, which stores a hash."""
+    password_cost: int = 14
+    """scrypt's N is 2 to this power, for 16 MiB and about 0.2 s. Tests lower it."""
     trusted_ms: int = _setting(60_000, Subject.SECURITY, name="keys_trusted_ms", ge=5_000)
-    """How long a server that is cut off from the cluster accepts the API keys that it knows. Then
-    it refuses them (503), because they may have been revoked.
+    """How long a server that is cut off from the cluster accepts the keys and users that it knows.
+    Then it refuses them (503), because they may have been revoked.
 
     A minute outlasts elections and restarts, and stale reads are rarely wanted for longer."""
 

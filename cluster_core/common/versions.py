@@ -28,6 +28,9 @@ LEVELS_IN_BEATS: Final = 9
 DIVERGENCE_COUNT: Final = 9
 """The meta group counts diverged replicas."""
 
+ACCOUNTS: Final = 9
+"""Users, roles, and API keys that are limited to databases."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

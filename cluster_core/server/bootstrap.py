@@ -24,6 +24,7 @@ from cluster_core.errors import KotobaError, OutcomeUnknown, Refused, RetryError
 from cluster_core.jobs.rebalance.local_replicas import first_records, newcomer_records
 from cluster_core.topology.membership.bootstrap import (
     Bootstrap,
+    HashPassword,
     InitialCluster,
     Join,
     Profile,
@@ -63,6 +64,7 @@ async def enter(
     transport: Transport,
     on_problem: OnProblem,
     raise_format: Callable[[int], None],
+    hash_password: HashPassword,
 ) -> InitialCluster:
     """Bootstrap or join a cluster, persist it, and return it.
 
@@ -80,6 +82,7 @@ async def enter(
             config=config,
             transport=transport,
             persist=propose,
+            hash_password=hash_password,
             on_problem=on_problem,
         )
         if isinstance(found, InitialCluster):

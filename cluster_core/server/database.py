@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Protocol
 
 from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.indexes import IndexTable
@@ -99,6 +100,7 @@ class Shared(Protocol):
     staleness_bound: StalenessBound
     replica_tables: ReplicaTables
     divergences: Divergences
+    credentials: CredentialTable
     api_keys: ApiKeys
     comparison: ConsistencyChecker
     activity: ClusterActivity
@@ -273,7 +275,7 @@ class Database:
             self.clock,
             self.config,
             targets=self._server.targets,
-            api_keys=self._server.api_keys,
+            credentials=self._server.credentials,
             on_change=self._server.events.restore_changed,
         )
 

@@ -16,11 +16,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import cached_property
 from hmac import compare_digest
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, initial_keys
 from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.logins import Logins
 from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, Endpoints
+from cluster_core.catalog.password_hasher import PasswordHasher
+from cluster_core.catalog.principals import key_principal
 from cluster_core.columns.folder import DiskFolder, Folder, MemoryFolder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format
@@ -38,6 +41,7 @@ from cluster_core.common.ports import (
     Transport,
     Volume,
 )
+from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.common.supervision import Supervisor, spawn
 from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp, name_of
 from cluster_core.common.wire import UNREADABLE
@@ -90,6 +94,11 @@ REMOVED: Final = (
     "empty data folder and --peers of any member"
 )
 """The command line of every release recognizes this error by its first seven words."""
+
+
+class _Authenticators(NamedTuple):
+    api_keys: ApiKeys
+    logins: Logins
 
 
 class Lifecycle:
@@ -164,11 +173,11 @@ class Lifecycle:
         self._surroundings = surroundings
         self._settings = settings
         self._diagnostics: Diagnostics | None = None
-        self._api_keys: ApiKeys | None = None
-        """The keys of the latest composition. They stay in use while there is none."""
-        self._keys_before_repair: ApiKeys | None = None
+        self._authenticators: _Authenticators | None = None
+        """Those of the latest composition. They stay in use while there is none."""
+        self._before_repair: _Authenticators | None = None
         """Set while a running server rejoins with a new store. Reads wait for it meanwhile, so they
-        must be authenticated by the keys that it knew: the new store knows none yet."""
+        must be authenticated by the credentials that it knew: the new store has none yet."""
         self._first_number = 0
         self._latest: Timestamp = 0
 
@@ -284,7 +293,7 @@ class Lifecycle:
         if self._node is not None and self._node.host.storage_error is None:
             await self._end_composition()
         await self._repair.approval()
-        self._keys_before_repair = self._keys_before_repair or self._api_keys
+        self._before_repair = self._before_repair or self._authenticators
         await self._end_composition()
         self._close_engine()
         self._identity = self._bootstrap = self._trouble = None
@@ -294,7 +303,7 @@ class Lifecycle:
         self._join()
         while not self._is_serving:  # noqa: ASYNC110 (joining has no event to wait for)
             await asyncio.sleep(RETRY_DELAY_S)
-        self._keys_before_repair = None
+        self._before_repair = None
         self._repair.finish()
 
     async def _quarantine(self) -> None:
@@ -323,7 +332,7 @@ class Lifecycle:
                     raise
             except (RetryError, OutcomeUnknown):
                 is_same = self._is_serving and self._node is node
-                if self._keys_before_repair is None or is_same or _is_over(deadline):
+                if self._before_repair is None or is_same or _is_over(deadline):
                     raise
             await asyncio.sleep(RETRY_DELAY_S)
 
@@ -409,6 +418,7 @@ class Lifecycle:
                 transport=self._transport,
                 on_problem=lambda problem: self._note_trouble(problem, "not in a cluster yet: %s"),
                 raise_format=self.raise_format,
+                hash_password=PasswordHasher(has_threads=self.search_runtime.has_threads).hash,
             )
         except StorageFull as error:
             self._note_trouble(error)
@@ -463,7 +473,7 @@ class Lifecycle:
             column_folder=self.column_folder,
             memory=self.memory,
         )
-        self._api_keys = self._node.api_keys
+        self._authenticators = _Authenticators(self._node.api_keys, self._node.users.logins)
         self._diagnostics = Diagnostics(
             self._node, self._wall, self._surroundings, lambda: self._repair.status
         )
@@ -480,7 +490,7 @@ class Lifecycle:
             self._leaving = spawn(self._end_composition())
 
     def _note_admin_key(self, initial_cluster: InitialCluster) -> None:
-        """Warn if the configured admin key is ignored.
+        """Warn if the configured admin key or first user is ignored.
 
         It applies only at bootstrap: it may have been revoked since, while the command line of the
         servers stays the same.
@@ -493,6 +503,11 @@ class Lifecycle:
             )
         elif given and given != initial_cluster.admin_key:
             log.warning("this cluster was created with another admin key; the one given is ignored")
+        if self.config.keys.first_user and initial_cluster.first_user is None:
+            log.warning(
+                "this cluster was created without a first user, and KOTOBA_AUTH is ignored; "
+                "make one with CREATE USER"
+            )
 
     def _above_earlier_numbers(self, clock: HybridClock) -> int:
         """Return a number above all request, table and heartbeat numbers of earlier compositions
@@ -563,19 +578,45 @@ class Lifecycle:
 
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
         """See :meth:`~cluster_core.cluster.KotobaCluster.identify`."""
-        if self._keys_before_repair is not None and not self._is_serving:
-            return self._keys_before_repair.identify(digest, may_be_old=may_be_old)
+        if (known := self._known_credentials(may_be_old)) is not None:
+            return known.api_keys.identify(digest, may_be_old=may_be_old)
+        return self._initial_key(digest)
+
+    def authenticate_key(
+        self, digest: Digest | None, *, may_be_old: bool = False
+    ) -> Principal | None:
+        """See :meth:`~cluster_core.cluster.KotobaCluster.authenticate_key`."""
+        if (known := self._known_credentials(may_be_old)) is not None:
+            return known.api_keys.authenticate(digest, may_be_old=may_be_old)
+        key = self._initial_key(digest)
+        if key is None:
+            return None
+        return UNRESTRICTED if key is ANONYMOUS else key_principal(key)
+
+    def logins(self, *, may_be_old: bool) -> Logins:
+        """Return the password checker. Raises Unavailable before this server has joined."""
+        if (known := self._known_credentials(may_be_old)) is None:
+            raise Unavailable(self._trouble or "this server has not joined a cluster yet")
+        return known.logins
+
+    def _known_credentials(self, may_be_old: bool) -> _Authenticators | None:
+        if self._before_repair is not None and not self._is_serving:
+            return self._before_repair
         damage = self._repair.status
         if damage is not None and not may_be_old and not self._is_serving:
-            # Its keys are unknown, and a request admitted now could run after the repair.
+            # Its credentials are unknown, and a request admitted now could run after the repair.
             raise Unavailable(damage.describe())
-        if self._api_keys is not None:
-            return self._api_keys.identify(digest, may_be_old=may_be_old)
-        (key,) = initial_keys(self.config.keys.admin) or (ANONYMOUS,)
-        if key is ANONYMOUS or (digest is not None and compare_digest(digest, key.digest)):
-            return key
+        return self._authenticators
+
+    def _initial_key(self, digest: Digest | None) -> ApiKey | None:
+        """Identify a request by the configuration alone, before this server has joined."""
+        given = self.config.keys
+        if not (given.admin or given.first_user):
+            return ANONYMOUS
         if digest is None:
             return None
+        if compare_digest(digest, given.admin):
+            return initial_keys(digest)[0]
         raise Unavailable(self._trouble or "this server has not joined a cluster yet")
 
     def bus(self) -> EventBus:
@@ -677,6 +718,7 @@ class Lifecycle:
             proposed=initial_cluster,
             founded=initial_cluster,
             admin_key=initial_cluster.admin_key,
+            first_user_name=initial_cluster.first_user.name if initial_cluster.first_user else "",
             protocols=self.protocols
             if self._node is None
             else self._node.member_directory.protocols,

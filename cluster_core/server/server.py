@@ -46,7 +46,7 @@ class Server(Subsystems):
             "history retention": self._retention.run,
             "backups": self.backups.run,
             **self.default.background_work(),
-            "API keys": self.api_keys.run,
+            "API keys": self.credentials.run,
             "replica placement": self._local_replicas.run,
             "replica mover": self._replica_mover.run,
             "standby replication": self.following.driver.run,

@@ -6,15 +6,19 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.api_keys import ApiKeys, initial_keys
 from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.catalog.member_directory import Endpoints, MemberDirectory
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.password_hasher import PasswordHasher
 from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.users import Users, initial_accounts
 from cluster_core.columns.folder import Folder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deployment import Setting
@@ -238,17 +242,21 @@ class Subsystems(ABC):
         )
 
     def _wire_catalog(self, raise_format: Callable[[int], None]) -> MetaGroup:
-        """Create the meta group and its tables of API keys, members and placements."""
+        """Create the meta group and its tables of credentials, members and placements."""
         clock, config = self.clock, self.config
         meta = MetaGroup(self.router, clock, config)
         self.divergences = Divergences(meta, self.router.cluster_version)
-        self.api_keys = ApiKeys(
+        initial = self.initial_cluster
+        self.credentials = CredentialTable(
             meta,
             config.keys,
-            self.initial_cluster.admin_key,
-            lambda: clock.beyond(margin=0, lead=0),
+            Credentials(initial_keys(initial.admin_key), initial_accounts(initial.first_user)),
             lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
+            self.router.cluster_version,
         )
+        self.api_keys = ApiKeys(meta, self.credentials, lambda: clock.beyond(margin=0, lead=0))
+        hasher = PasswordHasher(has_threads=self.search_runtime.has_threads)
+        self.users = Users(self.credentials, hasher, self.random, config.keys.password_cost)
         self.members = Members(
             meta,
             self.member_directory,
@@ -388,7 +396,7 @@ class Subsystems(ABC):
             clock=self.clock,
             config=self.config,
             steady_s=self.wall.steady_s,
-            api_keys=self.api_keys.list,
+            credentials=self.credentials.read,
             is_full=lambda: "full" in self.storage.states().values(),
             publish=self.events.publish_detail,
         )
@@ -412,7 +420,7 @@ class Subsystems(ABC):
             backups=self.backups,
             restores=self.default.restores,
             indexes=self.default.indexes,
-            api_keys=self.api_keys,
+            credentials=self.credentials,
             size=lambda: len(self.member_directory.members.present),
             on_change=self.events.standby_changed,
         )

@@ -251,6 +251,9 @@ async def _administer(node: SimNode) -> None:
     await node.ask(lambda cluster: cluster.create_key(node.name, "admin", digest))
     key = await node.ask(lambda cluster: cluster.create_key(node.name, "reader", digest[::-1]))
     await node.ask(lambda cluster: cluster.revoke_key(key.id))
+    await node.ask(
+        lambda cluster: cluster.create_key(node.name, "reader", b"-" + digest[1:], databases=["a"])
+    )
     await node.ask(lambda cluster: cluster.declare_index("Thing", node.name))
     await node.ask(lambda cluster: cluster.indexes())
     await node.ask(lambda cluster: cluster.node.divergences.record(within(1)))

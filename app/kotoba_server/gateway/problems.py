@@ -23,6 +23,7 @@ from cluster_core.errors import (
     Conflict,
     ConstraintViolated,
     DependencyFailed,
+    Forbidden,
     HasEdges,
     HeadersTooLarge,
     HistoryCollected,
@@ -98,12 +99,6 @@ class Unauthorized(RequestError):
     code = "unauthorized"
     status = 401
     title = "Unauthorized"
-
-
-class Forbidden(RequestError):
-    code = "forbidden"
-    status = 403
-    title = "Forbidden"
 
 
 class RateLimited(RetryError):

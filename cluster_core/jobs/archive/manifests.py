@@ -12,8 +12,9 @@ from __future__ import annotations
 from typing import Annotated, Final, Literal, TypeVar
 
 import msgspec
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, InvalidRequest
@@ -112,6 +113,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The total size of the segments in bytes."""
     indexes: tuple[ArchivedIndex, ...] = ()
     api_keys: tuple[ArchivedKey, ...] = ()
+    accounts: Accounts = NO_ACCOUNTS
 
     @property
     def total(self) -> int:
@@ -139,6 +141,9 @@ class _ManifestFile(_JobFile):
     pages: list[str]
     sha256: str = ""
     """The hash of the file without this field. No other hash covers the indexes and API keys."""
+    accounts: Accounts | UnsetType = UNSET
+    """Users, roles and limited keys. Earlier releases ignore them, so they have their own hash."""
+    accounts_sha256: str | UnsetType = UNSET
 
 
 def encode_job(span: Span) -> bytes:
@@ -160,6 +165,9 @@ def encode_manifest(manifest: Manifest) -> bytes:
         [f"{one:064x}" for one in manifest.sums],
         [cid_text(page) for page in manifest.pages],
     )
+    if manifest.accounts != NO_ACCOUNTS:
+        backup.accounts = manifest.accounts
+        backup.accounts_sha256 = _seal_of_accounts(manifest.accounts)
     return _written(msgspec.structs.replace(backup, sha256=_seal(backup)))
 
 
@@ -169,7 +177,10 @@ def decode_manifest(content: bytes) -> Manifest:
     if format_ != FORMAT:
         raise BackupDamaged(f"backup.json has format {format_}, and this program reads {FORMAT}")
     backup = _read(content, _ManifestFile)
-    if backup.sha256 != _seal(backup):
+    if (backup.sha256, backup.accounts_sha256) != (
+        _seal(backup),
+        _seal_of_accounts(backup.accounts),
+    ):
         raise BackupDamaged("backup.json is damaged: its hash does not match")
     try:
         after = None if backup.after is None else parse_timestamp(backup.after, where="after")
@@ -191,6 +202,7 @@ def decode_manifest(content: bytes) -> Manifest:
         size=backup.bytes,
         indexes=backup.indexes,
         api_keys=backup.api_keys,
+        accounts=NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts,
     )
 
 
@@ -209,7 +221,12 @@ def _seal(backup: _ManifestFile) -> str:
         )
         for one in backup.indexes
     )
-    return digest_of(msgspec.json.encode(replace(backup, indexes=indexes, sha256=""))).hex()
+    sealed = replace(backup, indexes=indexes, sha256="", accounts=UNSET, accounts_sha256=UNSET)
+    return digest_of(msgspec.json.encode(sealed)).hex()
+
+
+def _seal_of_accounts(accounts: Accounts | UnsetType) -> str | UnsetType:
+    return UNSET if accounts is UNSET else digest_of(msgspec.json.encode(accounts)).hex()
 
 
 def _written(content: msgspec.Struct) -> bytes:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker
@@ -80,7 +80,7 @@ class Backups:
         clock: HybridClock,
         config: ClusterConfig,
         steady_s: Callable[[], float],
-        api_keys: Callable[[float], Awaitable[tuple[ApiKey, ...]]],
+        credentials: Callable[[float], Awaitable[Credentials]],
         is_full: Callable[[], bool],
         publish: Callable[[EventType, NodeId, str], None],
     ) -> None:
@@ -104,7 +104,7 @@ class Backups:
             targets=targets,
             clock=clock,
             config=config,
-            api_keys=api_keys,
+            credentials=credentials,
         )
         self._meta = meta
         self._closed = closed

@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.catalog.credentials import ApiKey, Credentials
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock, rfc3339
@@ -58,7 +58,7 @@ class RunnerContext:
     targets: Targets
     clock: HybridClock
     config: ClusterConfig
-    api_keys: Callable[[float], Awaitable[tuple[ApiKey, ...]]]
+    credentials: Callable[[float], Awaitable[Credentials]]
 
 
 class BackupRunner:
@@ -213,6 +213,7 @@ class BackupRunner:
         span = copied[0].span
         manifest = await repository.manifest(span.folder)
         if manifest is None:
+            credentials = await self._context.credentials(self._deadline())
             manifest = Manifest(
                 span=span,
                 partition_count=len(copied),
@@ -221,7 +222,8 @@ class BackupRunner:
                 rows=sum(one.rows for one in copied),
                 size=sum(one.size for one in copied),
                 indexes=_indexes(self._led, span.upto),
-                api_keys=tuple(map(_archived, await self._context.api_keys(self._deadline()))),
+                api_keys=tuple(map(_archived, credentials.keys)),
+                accounts=credentials.accounts,
             )
             await repository.finish(manifest)
         return manifest

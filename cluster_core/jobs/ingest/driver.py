@@ -17,7 +17,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.indexes import declare_in, drop_in
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import Ticker, within
@@ -113,7 +114,7 @@ class IngestDriver:
         checking: IngestVerifier,
         *,
         targets: Targets,
-        api_keys: ApiKeys,
+        credentials: CredentialTable,
         clock: HybridClock,
         on_change: Callable[[IngestJob], None],
     ) -> None:
@@ -123,7 +124,7 @@ class IngestDriver:
         self._pages = pages
         self._checking = checking
         self._targets = targets
-        self._api_keys = api_keys
+        self._credentials = credentials
         self._clock = clock
         self._on_change = on_change
         self._seen: tuple[int, IngestJob | None] = (-1, None)
@@ -321,7 +322,7 @@ class IngestDriver:
         return replace(job, state="opening")
 
     def _finish(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
-        self._api_keys.adopt(draft, evaluation, job.api_keys)
+        self._credentials.adopt(draft, evaluation, Credentials(job.api_keys, job.accounts))
         return replace(job, state="done")
 
 

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import RestoreState, RestoreStatus
 from cluster_core.common.types import META_GROUP, Digest, Timestamp
@@ -124,6 +124,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """The time of the full backup that loading started from. A later one is never substituted,
     because it lacks the deletions of rows already loaded.
     """
+    accounts: Accounts = NO_ACCOUNTS
+    """The users, roles and limited keys to add with ``api_keys``."""
 
     @property
     def is_over(self) -> bool:
@@ -140,6 +142,7 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
         return max(self.as_of, self.wait_until if self.tally.request_keys else 0)
 
     def status(self) -> RestoreStatus:
+        api_keys = (*self.api_keys, *(limited.key for limited in self.accounts.limited_keys))
         return RestoreStatus(
             state=self.state,
             target=self.target or None,
@@ -153,7 +156,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
             nodes=self.tally.vertices,
             edges=self.tally.edges,
             opens_at=rfc3339(self.opens_at) if self.state == "waiting" else None,
-            api_keys=[f"{key.id} {key.name} ({key.role})" for key in self.api_keys],
+            api_keys=[f"{key.id} {key.name} ({key.role})" for key in api_keys]
+            + [f"user {user.name} ({', '.join(user.roles)})" for user in self.accounts.users],
             problem=self.problem or None,
         )
 

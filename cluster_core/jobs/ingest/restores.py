@@ -13,7 +13,8 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, id_of
+from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import NO_ACCOUNTS, ApiKey, id_of
 from cluster_core.catalog.indexes import path_of, require_kinds, require_room_for
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
@@ -86,7 +87,7 @@ class Restores:
         config: ClusterConfig,
         *,
         targets: Targets,
-        api_keys: ApiKeys,
+        credentials: CredentialTable,
         on_change: Callable[[IngestJob], None],
     ) -> None:
         self._meta = meta
@@ -95,7 +96,7 @@ class Restores:
         self._clock = clock
         self._config = config
         self._targets = targets
-        self._api_keys = api_keys
+        self._credentials = credentials
         self.partitions = IngestPartitions(router, clock)
         self.pages = SegmentLoader(self.partitions, router.rpc, targets, config)
         self.driver = IngestDriver(
@@ -104,7 +105,7 @@ class Restores:
             self.pages,
             IngestVerifier(self.partitions, engine),
             targets=targets,
-            api_keys=api_keys,
+            credentials=credentials,
             clock=clock,
             on_change=on_change,
         )
@@ -128,9 +129,11 @@ class Restores:
         chain = await chain_in(self._targets, target, cluster, as_of)
         self._require_fit(chain)
         last = chain.backups[-1]
+        if with_keys and last.accounts != NO_ACCOUNTS:
+            self._credentials.require_accounts()
         is_alike = last.partition_count == self._partition_count
-        is_open = self._api_keys.identify(None, may_be_old=True) is ANONYMOUS
-        are_found = is_alike and (with_keys if last.api_keys else is_open)
+        is_open = self._credentials.principals(may_be_old=True).is_open
+        are_found = is_alike and (with_keys if last.api_keys or last.accounts.users else is_open)
         expire = chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
         job = IngestJob(
             as_of=chain.as_of,
@@ -154,6 +157,7 @@ class Restores:
                 for one in last.indexes
             ),
             api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
+            accounts=last.accounts if with_keys else NO_ACCOUNTS,
             keeps_keys=is_alike and not forget_keys,
             wait_until=0 if are_found or forget_keys else expire,
         )

@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import Ticker, within
@@ -62,7 +62,7 @@ class StandbyDriver:
         *,
         closed: ClosedTimestamps,
         pins: Pins,
-        api_keys: ApiKeys,
+        credentials: CredentialTable,
         clock: HybridClock,
         limits: LimitConfig,
         on_change: Callable[[FollowState], None],
@@ -74,7 +74,7 @@ class StandbyDriver:
         self._copying = copying
         self._closed = closed
         self._pins = pins
-        self._api_keys = api_keys
+        self._credentials = credentials
         self._clock = clock
         self._limits = limits
         self._on_change = on_change
@@ -110,7 +110,7 @@ class StandbyDriver:
             self._standby_states,
             self._link,
             self._partitions,
-            self._api_keys,
+            self._credentials,
             self._clock,
             self._limits,
         )

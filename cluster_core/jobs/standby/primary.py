@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
@@ -87,7 +87,7 @@ class Primary:
         partition_count: int,
         backups: Backups,
         indexes: IndexTable,
-        api_keys: ApiKeys,
+        credentials: CredentialTable,
         restart_fence: RestartFence,
         address: str,
     ) -> None:
@@ -101,7 +101,7 @@ class Primary:
         self._backups = backups
         self._indexes = indexes
         self._listed = _list_indexes((), 0)
-        self._api_keys = api_keys
+        self._credentials = credentials
         self._restart_fence = restart_fence
         self._address = address
         meta.serve(_CHANGE, self._serve_change)
@@ -171,7 +171,7 @@ class Primary:
         """Pin history, so that all partitions keep it from the response's timestamp on."""
         self._require_followable(asked)
         await self._backups.pins.keep(pin_of(asked.follower), None, deadline)
-        return replace(answer, api_keys=list(await self._api_keys.list(deadline)))
+        return await self._with_credentials(answer, deadline)
 
     async def _copy(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
@@ -205,10 +205,12 @@ class Primary:
         if listed.catalog is not catalog or asked.after not in listed.valid:
             listed = self._listed = _list_indexes(catalog, asked.after)
         indexes = [] if listed.digest == asked.indexes_digest else listed.indexes
-        api_keys = list(await self._api_keys.list(deadline))
-        return replace(
-            answer, upto=upto, indexes=indexes, api_keys=api_keys, indexes_digest=listed.digest
-        )
+        answer = replace(answer, upto=upto, indexes=indexes, indexes_digest=listed.digest)
+        return await self._with_credentials(answer, deadline)
+
+    async def _with_credentials(self, answer: PrimaryResponse, deadline: float) -> PrimaryResponse:
+        credentials = await self._credentials.read(deadline)
+        return replace(answer, api_keys=list(credentials.keys), accounts=credentials.accounts)
 
     # At the leader of the meta group.
 
@@ -241,7 +243,7 @@ class Primary:
         if standby_state.is_final:
             return standby_state
         draft.enter(evaluation.mode.following(self._address))
-        self._api_keys.mark_all_borrowed(draft, evaluation)
+        self._credentials.mark_all_borrowed(draft, evaluation)
         self._backups.pins.write(draft, evaluation, pin_of(asked.follower), None)
         return replace(standby_state, state="handing_over", address=self._address)
 

@@ -12,7 +12,15 @@ from typing import Annotated, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from cluster_core.catalog.api_keys import KEYS_MAX, ApiKey, id_of
+from cluster_core.catalog.credential_table import ACCOUNTS_BYTES_MAX, size_of
+from cluster_core.catalog.credentials import (
+    KEYS_MAX,
+    NO_ACCOUNTS,
+    Accounts,
+    ApiKey,
+    Credentials,
+    id_of,
+)
 from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import OtherCluster
@@ -91,6 +99,11 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     api_keys: Annotated[list[ApiKey], Meta(max_length=KEYS_MAX)] = []
     indexes_digest: Annotated[bytes, Meta(max_length=32)] = b""
     """If it equals the request's, ``indexes`` is left out. An older primary sends no digest."""
+    accounts: Accounts = NO_ACCOUNTS
+
+    @property
+    def credentials(self) -> Credentials:
+        return Credentials(tuple(self.api_keys), self.accounts)
 
     def is_sound(self) -> bool:
         """Validate the fields that end up in the meta group's log and in every status."""
@@ -100,6 +113,8 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
             all(map(_is_time, (standby_state.applied, standby_state.fenced_at)))
             and len(standby_state.refusal) <= _TEXT_MAX
             and all(map(_is_key, self.api_keys))
+            and all(_is_key(limited.key) for limited in self.accounts.limited_keys)
+            and size_of(self.accounts) <= 2 * ACCOUNTS_BYTES_MAX
             and all(map(_is_index, indexes))
             and len(set(map(target_of, indexes))) == len(indexes)
             and len(set(names)) == len(names)

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.indexes import declare_in, drop_in, require_kinds
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
@@ -52,7 +52,7 @@ class WindowPuller:
         standby_states: StandbyStateTable,
         link: PrimaryLink,
         partitions: StandbyPartitions,
-        api_keys: ApiKeys,
+        credentials: CredentialTable,
         clock: HybridClock,
         limits: LimitConfig,
     ) -> None:
@@ -60,7 +60,7 @@ class WindowPuller:
         self._standby_states = standby_states
         self._link = link
         self._partitions = partitions
-        self._api_keys = api_keys
+        self._credentials = credentials
         self._clock = clock
         self._limits = limits
         self._span = SPAN_MIN
@@ -155,7 +155,7 @@ class WindowPuller:
         def confirmed(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
-            self._api_keys.borrow(draft, evaluation, answer.api_keys)
+            self._credentials.borrow(draft, evaluation, answer.credentials)
             return replace(
                 standby_state,
                 applied=window.upto,

@@ -13,7 +13,8 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ApiKey, ApiKeys
+from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
@@ -51,6 +52,7 @@ class _Begin(msgspec.Struct, array_like=True, frozen=True):
     other: str
     address: str
     api_keys: list[ApiKey]
+    accounts: Accounts = NO_ACCOUNTS
 
 
 _BEGIN: Final = Method("follow.begin", _Begin, StandbyState)
@@ -74,7 +76,7 @@ class Standby:
         backups: Backups,
         restores: Restores,
         indexes: IndexTable,
-        api_keys: ApiKeys,
+        credentials: CredentialTable,
         size: Callable[[], int],
         on_change: Callable[[FollowState], None],
     ) -> None:
@@ -84,7 +86,7 @@ class Standby:
         self._clock = clock
         self._pins = backups.pins
         self._restores = restores
-        self._api_keys = api_keys
+        self._credentials = credentials
         self._link = PrimaryLink(other, initial_cluster.cluster_id, count)
         self.restart_fence = RestartFence(
             meta, self.standby_states, backups.pins, router.host, size
@@ -106,7 +108,7 @@ class Standby:
             partition_count=count,
             backups=backups,
             indexes=indexes,
-            api_keys=api_keys,
+            credentials=credentials,
             restart_fence=self.restart_fence,
             address=next(iter(other.addresses), ""),
         )
@@ -118,7 +120,7 @@ class Standby:
             InitialCopy(meta, self.standby_states, self._link, restores.pages, clock, count),
             closed=closed,
             pins=backups.pins,
-            api_keys=api_keys,
+            credentials=credentials,
             clock=clock,
             limits=config.limits,
             on_change=on_change,
@@ -138,7 +140,7 @@ class Standby:
             raise InvalidRequest(
                 "the clocks of the primary are ahead of those here: synchronize them"
             )
-        begin = _Begin(answer.cluster, address, answer.api_keys)
+        begin = _Begin(answer.cluster, address, answer.api_keys, answer.accounts)
         return self._status(await self._meta.ask(_BEGIN, begin, deadline()))
 
     async def _require_empty(self) -> None:
@@ -211,7 +213,8 @@ class Standby:
             _require_free(standby_state)
             job = IngestJob(0, initial=f"a copy of {request.address}", source=request.address)
             draft.put(JOB_KEY, encode_job(begun(job, newest_job(evaluation), evaluation, draft)))
-            self._api_keys.borrow(draft, evaluation, request.api_keys)
+            credentials = Credentials(tuple(request.api_keys), request.accounts)
+            self._credentials.borrow(draft, evaluation, credentials)
             return StandbyState("copying", request.other, request.address)
 
         return await self.standby_states.change(changed)

@@ -19,6 +19,9 @@ processes of a machine lose their disks together.
 
 Only a complete set is reported. Otherwise a server with a shorter peer list could agree with
 another's partial set and be bound to an unintended cluster.
+
+A first user's password is compared and stored only as a slow hash. Its salt is the cluster id,
+which is random and which every server derives from the complete set, so equal passwords agree.
 """
 
 from __future__ import annotations
@@ -30,8 +33,10 @@ from typing import Annotated, Final
 
 import msgspec
 
+from cluster_core.common import versions
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
+from cluster_core.common.passwords import FirstUser, PasswordHash
 from cluster_core.common.ports import Protocols, Transport
 from cluster_core.common.types import (
     NODE_ID_PATTERN,
@@ -54,6 +59,7 @@ __all__ = [
     "Bootstrap",
     "Decision",
     "Found",
+    "HashPassword",
     "InitialCluster",
     "Join",
     "Profile",
@@ -122,6 +128,7 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
     """
     cluster_version: int = FIRST_CLUSTER_VERSION
     """The newest protocol that all initial members support."""
+    first_user: FirstUser | None = None
 
     def __post_init__(self) -> None:
         if len(self.groups) != self.partition_count + 1 or any(
@@ -132,13 +139,16 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
 
     @classmethod
     def of(
-        cls, members: Iterable[Profile], config: ClusterConfig, version: int = SPOKEN.newest
+        cls,
+        members: Iterable[Profile],
+        config: ClusterConfig,
+        version: int = SPOKEN.newest,
+        first_user: FirstUser | None = None,
     ) -> InitialCluster:
         """Build the cluster of ``members``. Its id is a hash of their names and stores."""
         ordered = tuple(sorted(members, key=lambda member: member.node_id))
-        text = "\n".join(f"{member.node_id} {member.store_id}" for member in ordered)
         return cls(
-            cluster_id=sha256(text.encode()).hexdigest()[:32],
+            cluster_id=_cluster_id(ordered).hex(),
             members=ordered,
             partition_count=config.partition_count,
             replication_factor=config.replication_factor,
@@ -157,6 +167,7 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
             ),
             admin_key=config.keys.admin,
             cluster_version=version,
+            first_user=first_user,
         )
 
     def require_kept(self, seen: Timestamp, who: str) -> None:
@@ -185,6 +196,9 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     """Unused, as in :class:`InitialCluster`."""
     admin_key: Digest = b""
     protocols: Protocols = Protocols(3, 3)
+    first_user_name: str = ""
+    first_user: FirstUser | None = None
+    """Set once the password has been hashed for the cluster of ``seen``."""
 
 
 encode_report = msgspec.msgpack.Encoder().encode
@@ -223,6 +237,9 @@ class Join(msgspec.Struct, frozen=True):
     addresses: tuple[str, ...]
 
 
+HashPassword = Callable[[str, bytes, int], Awaitable[PasswordHash]]
+"""Takes a password, a salt and a cost, and does not block the event loop."""
+
 Decision = Wait | Propose | Found | Adopt | Join
 
 
@@ -246,6 +263,8 @@ class Bootstrap:
         self._reports: dict[str, Report] = {}
         self._complaints: dict[str, str] = {}
         self._may_be_alone = False
+        self._first_user_name = config.keys.first_user[0] if config.keys.first_user else ""
+        self._hashed: FirstUser | None = None
 
     @property
     def peers(self) -> list[str]:
@@ -265,7 +284,26 @@ class Bootstrap:
             seen=self._complete_set(),
             proposed=self._proposed,
             protocols=self.protocols,
+            first_user_name=self._first_user_name,
+            first_user=self._first_user(),
         )
+
+    @property
+    def wanted_salt(self) -> bytes | None:
+        """The salt with which the first user's password has yet to be hashed, if any."""
+        seen = self._complete_set()
+        is_needed = self._first_user_name and self._proposed is None and not self._members_heard()
+        return _cluster_id(seen) if is_needed and seen and not self._first_user() else None
+
+    def on_hashed(self, password: PasswordHash) -> None:
+        self._hashed = FirstUser(self._first_user_name, password)
+
+    def _first_user(self) -> FirstUser | None:
+        if self._proposed is not None:
+            return self._proposed.first_user
+        hashed = self._hashed
+        is_current = hashed and hashed.password.salt == _cluster_id(self._complete_set())
+        return hashed if is_current else None
 
     def on_report(self, address: str, report: Report | None, complaint: str | None = None) -> None:
         """Record the response from ``address``: a report, none, or a ``complaint`` about it."""
@@ -310,8 +348,8 @@ class Bootstrap:
         elif members := self._too_old() is None and self._members_heard():
             return Join(members)
         elif not self._peers:
-            if self._may_be_alone and self._no_voter() is None:
-                return Found(InitialCluster.of((self._own,), self._config, self._version()))
+            if self._may_be_alone and self._no_voter() is None and self.wanted_salt is None:
+                return Found(self._cluster_of((self._own,)))
         elif (agreed := self._agreed()) is not None and not self._may_be_sought(agreed):
             return Propose(agreed)
         unheard = tuple(peer for peer in self.peers if peer not in self._reports)
@@ -340,11 +378,17 @@ class Bootstrap:
     def _agreed(self) -> InitialCluster | None:
         """Return the cluster if all peers have seen the same set."""
         seen = self._complete_set()
-        if not seen or self._problem() is not None:
+        if not seen or self._problem() is not None or self.wanted_salt is not None:
             return None
-        if any(self._reports[peer].seen != seen for peer in self._peers):
+        reports = [self._reports[peer] for peer in self._peers]
+        if any(
+            (report.seen, report.first_user) != (seen, self._first_user()) for report in reports
+        ):
             return None
-        return InitialCluster.of(seen, self._config, self._version())
+        return self._cluster_of(seen)
+
+    def _cluster_of(self, members: Iterable[Profile]) -> InitialCluster:
+        return InitialCluster.of(members, self._config, self._version(), self._first_user())
 
     def _version(self) -> int:
         """Return the newest version that all support, or that of a proposal which predates it."""
@@ -395,6 +439,7 @@ class Bootstrap:
             self._too_old,
             self._unequal_settings,
             self._unequal_admin_keys,
+            self._unequal_first_users,
             self._bound_elsewhere,
             self._unequal_peers,
             self._no_voter,
@@ -455,6 +500,22 @@ class Bootstrap:
             return f"{what}; give all initial servers the same one"
         return None
 
+    def _unequal_first_users(self) -> str | None:
+        own, ours = self._own.node_id, self._first_user()
+        for report in self._sorted_reports():
+            other, theirs = report.member.node_id, report.first_user
+            if self._first_user_name and report.protocols.newest < versions.ACCOUNTS:
+                return f"{own} was given a first user, and {other} is too old for users; upgrade it"
+            is_comparable = ours and theirs and ours.password.salt == theirs.password.salt
+            if report.first_user_name != self._first_user_name or (
+                is_comparable and ours != theirs
+            ):
+                return (
+                    f"{own} and {other} differ in their first user or its password; "
+                    "give all initial servers the same KOTOBA_AUTH"
+                )
+        return None
+
     def _no_voter(self) -> str | None:
         seen = self._complete_set()
         if seen and all(member.role == "witness" for member in seen):
@@ -503,6 +564,11 @@ def _as_proposed(own: Profile, proposed: InitialCluster | None) -> Profile:
     return named or own
 
 
+def _cluster_id(ordered: Iterable[Profile]) -> bytes:
+    text = "\n".join(f"{member.node_id} {member.store_id}" for member in ordered)
+    return sha256(text.encode()).digest()[:16]
+
+
 def _identity(member: Profile) -> tuple[NodeId, str]:
     return member.node_id, member.store_id
 
@@ -518,15 +584,17 @@ async def form(
     transport: Transport,
     persist: Callable[[InitialCluster], Awaitable[None]],
     on_problem: Callable[[str | None], None],
+    hash_password: HashPassword | None = None,
 ) -> InitialCluster | Join:
     """Poll the peers until there is a cluster. Returns it, not yet persisted, or a :class:`Join`.
 
     ``persist`` makes a proposal durable before it is reported. After each round, ``on_problem``
-    receives a one-sentence description of the obstacle, or None.
+    receives a one-sentence description of the obstacle, or None. ``hash_password`` is required if
+    the configuration has a first user.
     """
     poller = _Poller(bootstrap, transport)
     try:
-        return await _decide(bootstrap, poller, config, persist, on_problem)
+        return await _decide(bootstrap, poller, config, persist, on_problem, hash_password)
     finally:
         await poller.close()
 
@@ -537,11 +605,17 @@ async def _decide(
     config: ClusterConfig,
     persist: Callable[[InitialCluster], Awaitable[None]],
     on_problem: Callable[[str | None], None],
+    hash_password: HashPassword | None,
 ) -> InitialCluster | Join:
     retry_s = config.membership.forming_retry_ms / 1000
     waited_s = 0.0  # excludes pauses of this process, during which it could not be found
     while True:
         await poller.poll()
+        if (salt := bootstrap.wanted_salt) is not None:
+            assert hash_password is not None
+            assert config.keys.first_user is not None
+            password, cost = config.keys.first_user[1], config.keys.password_cost
+            bootstrap.on_hashed(await hash_password(password, salt, cost))
         is_patient = waited_s < PATIENCE_S
         if not is_patient:
             bootstrap.on_silence()

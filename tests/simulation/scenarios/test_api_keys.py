@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.api_keys import ANONYMOUS, OPEN_AFTER_S, ApiKey, ApiKeys
+from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey
+from cluster_core.catalog.credential_table import OPEN_AFTER_S, CredentialTable
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.ports import RAFT
@@ -88,11 +89,11 @@ def test_concurrent_revocation_of_the_last_two_admin_keys_keeps_one(seed: int) -
 
 
 def ignores_revocations_in_flight(patch: pytest.MonkeyPatch) -> None:
-    def applied(self: ApiKeys, evaluation: Evaluation) -> Any:
+    def applied(self: CredentialTable, evaluation: Evaluation) -> Any:
         self._refresh()
         return self._table
 
-    patch.setattr(ApiKeys, "_newest", applied)
+    patch.setattr(CredentialTable, "_newest", applied)
 
 
 def test_a_leader_that_ignores_revocations_in_flight_is_detected() -> None:
@@ -150,7 +151,7 @@ def test_a_server_that_missed_the_first_key_admits_nobody_until_it_learns_of_it(
 
 
 def trusts_stale_keys(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(ApiKeys, "_is_current", lambda self: True)
+    patch.setattr(CredentialTable, "_is_current", lambda self: True)
 
 
 def test_a_server_that_trusts_stale_keys_on_its_disk_is_detected() -> None:

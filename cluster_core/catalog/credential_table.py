@@ -1,0 +1,326 @@
+"""Credential table: the API keys, users and roles that the meta group replicates.
+
+The table is one value, so a change is atomic across keys and users. The leader validates each
+change against the newest table, including changes in flight. Every server reads its own replica,
+which receives a change within a heartbeat, and checks that replica's staleness bound twice a second
+(``coordinator/read/staleness.py``). If the bound is high or unknown, it asks the leader for a newer
+table, or all peers if the leader is unreachable. A server that has not confirmed its table within
+``trusted_ms`` cannot know what was revoked, and refuses requests.
+
+Two invariants hold from the first key or user on:
+
+- An administrator exists: an active user with the role ``admin``, or an ``admin`` key that does not
+  expire. So administrators cannot be locked out.
+- Every request needs credentials. The cluster cannot become open again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+import msgspec
+
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.principals import Principals
+from cluster_core.common import versions
+from cluster_core.common.config import KeyConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import META_GROUP, NodeId
+from cluster_core.errors import InvalidRequest, KotobaError, TooLarge, Unavailable
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.methods import Codec, Method
+from cluster_core.replication.router import confirm
+from cluster_core.storage import keys
+
+__all__ = ["ACCOUNTS_BYTES_MAX", "CredentialTable", "Table", "size_of"]
+
+log = logging.getLogger("kotoba.keys")
+
+T = TypeVar("T")
+
+ACCOUNTS_BYTES_MAX: Final = 512 << 10
+"""Bounds grants and role memberships, of about 20 bytes each, which have no limit of their own."""
+
+ASK_EVERY_S: Final = 0.5
+ASK_TIMEOUT_S: Final = 2.0
+
+NEW_MS: Final = 2_000
+"""A replica of the meta group that is at most this stale need not ask the leader."""
+
+OPEN_AFTER_S: Final = 5.0
+"""The longest that a starting server without credentials waits to learn whether any exist."""
+
+_TABLE: Final = b"api-keys"
+_BORROWED_KEY: Final = keys.state(META_GROUP, b"borrowed-keys")
+
+
+class Table(msgspec.Struct, array_like=True, frozen=True):
+    version: int
+    keys: tuple[ApiKey, ...]
+    accounts: Accounts = NO_ACCOUNTS
+
+    @property
+    def credentials(self) -> Credentials:
+        return Credentials(self.keys, self.accounts)
+
+
+class _Swap(msgspec.Struct, array_like=True, frozen=True):
+    """Replace the accounts if the table still has this version."""
+
+    version: int
+    accounts: Accounts
+
+
+class _Outdated(KotobaError):
+    """The table has changed since the proposer of a swap read it."""
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_table: Final = msgspec.msgpack.Decoder(Table).decode
+
+_NEWEST: Final = Method("keys.table", Codec.unsigned(8), Codec.optional(Table))
+_KNOWN: Final = Method("keys.known", Codec.unsigned(8), Codec.optional(Table))
+_SWAP: Final = Method("accounts.swap", _Swap, Codec.optional(Table))
+
+
+class CredentialTable:
+    """Keeps this server's copy of the table current, and changes it through the meta group.
+
+    ``founded`` has the credentials given at bootstrap. ``age_ms`` returns the staleness bound of
+    the local meta replica, or None if it is unknown.
+    """
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        config: KeyConfig,
+        founded: Credentials,
+        age_ms: Callable[[], int | None],
+        cluster_version: Callable[[], int],
+    ) -> None:
+        self._meta = meta
+        self._trusted_s = config.trusted_ms / 1000
+        self._age_ms = age_ms
+        self._cluster_version = cluster_version
+        self._founded = Table(0, founded.keys, founded.accounts)
+        self._applied = -1
+        """The meta group's applied index that ``_table`` reflects."""
+        self._stored: bytes | None = None
+        self._table = self._founded
+        self._principals = Principals(founded)
+        self._started = asyncio.get_running_loop().time()
+        self._current_at: float | None = None
+        """An event-loop time before which every committed change is in ``_table``."""
+        self._swapping = asyncio.Lock()
+        meta.serve(_NEWEST, self._serve_table)
+        meta.serve(_KNOWN, self._serve_known)
+        meta.serve(_SWAP, self._serve_swap)
+
+    # The local copy.
+
+    def principals(self, *, may_be_old: bool = False) -> Principals:
+        """Return the local copy. Raises Unavailable if it may be stale, unless ``may_be_old``."""
+        self._refresh()
+        if not (may_be_old or self._is_current()):
+            raise Unavailable(
+                "this server has just started or is cut off from the others, so it cannot know "
+                "which API keys and users exist"
+            )
+        return self._principals
+
+    @property
+    def is_current(self) -> bool:
+        """True if the table is recent enough to authenticate requests."""
+        self._refresh()
+        return self._is_current()
+
+    def _is_current(self) -> bool:
+        now = asyncio.get_running_loop().time()
+        if self._current_at is not None and now - self._current_at <= self._trusted_s:
+            return True
+        if self._applied < 0:
+            return False  # only the initial table is known
+        # An open cluster has nothing to revoke; only its first credential may have been missed.
+        return self._principals.is_open and now - self._started > OPEN_AFTER_S
+
+    def _refresh(self) -> None:
+        """Load the table from the local meta replica, if that has advanced."""
+        replica = self._meta.replica
+        if replica is not None and replica.applied != self._applied:
+            self._applied = replica.applied
+            value = replica.state(_TABLE)
+            if value is not None and value != self._stored:
+                self._stored = value
+                self.learn(_decode_table(value))
+
+    def learn(self, table: Table | None) -> None:
+        """Adopt a committed table if it is newer. A response has None for an unchanged one."""
+        if table is not None and table.version > self._table.version:
+            self._table, self._principals = table, Principals(table.credentials)
+
+    async def run(self) -> None:
+        """Keep the table current, until cancelled."""
+        loop = asyncio.get_running_loop()
+        while True:
+            asked = loop.time()
+            await self._ask_for_news(asked)
+            await asyncio.sleep(max(0.0, asked + ASK_EVERY_S - loop.time()))
+
+    async def _ask_for_news(self, now: float) -> None:
+        age_ms = self._age_ms()
+        if age_ms is not None and age_ms <= NEW_MS:
+            self._refresh()
+            self._current_at = now - age_ms / 1000
+            return
+        try:
+            await self.read(within(ASK_TIMEOUT_S))
+            self._current_at = now
+        except KotobaError as error:
+            log.debug("asking peers for credentials, because the leader failed: %s", error.detail)
+            soon = within(ASK_TIMEOUT_S)
+            for table in await self._meta.ask_peers(_KNOWN, self._table.version, soon):
+                self.learn(table)
+
+    async def _serve_known(self, peer: NodeId, version: int) -> Table | None:
+        self._refresh()
+        return _unless_known(self._table, version)
+
+    # Through the meta leader.
+
+    async def read(self, deadline: float) -> Credentials:
+        """Return the credentials with every change that was committed before this call."""
+        self.learn(await self._meta.ask(_NEWEST, self._table.version, deadline))
+        return self._table.credentials
+
+    def require_accounts(self) -> None:
+        """Raise InvalidRequest while an older server, which would drop accounts, is a member."""
+        feature = "a user, a role or a key that is limited to databases"
+        versions.require_version(self._cluster_version(), versions.ACCOUNTS, feature)
+
+    async def change_accounts(
+        self, change: Callable[[Credentials], Accounts], deadline: float
+    ) -> bool:
+        """Commit the result of ``change`` by compare-and-swap. Returns False if nothing changed.
+
+        ``change`` runs again whenever another change came first, so one of them always succeeds.
+        """
+        self.require_accounts()
+        async with self._swapping:
+            while True:
+                before = await self.read(deadline)
+                swap = _Swap(self._table.version, change(before))
+                if swap.accounts == before.accounts:
+                    return False
+                if (table := await self._meta.ask(_SWAP, swap, deadline)) is not None:
+                    self.learn(table)
+                    return True
+
+    # At the meta leader.
+
+    async def _serve_table(self, peer: NodeId, version: int) -> Table | None:
+        """Return the newest table, or None if the caller has it."""
+        replica, evaluation = self._meta.leading()
+        table = self._newest(evaluation)
+        await confirm(replica)
+        return _unless_known(table, version)
+
+    async def _serve_swap(self, peer: NodeId, swap: _Swap) -> Table | None:
+        def swapped(table: Table) -> tuple[None, Credentials]:
+            if table.version != swap.version:
+                raise _Outdated("the credentials have changed")
+            after = Credentials(table.keys, swap.accounts)
+            _require_allowed(table.credentials, after)
+            return None, after
+
+        try:
+            return (await self.commit(swapped))[1]
+        except _Outdated:
+            return None
+
+    async def commit(self, change: Callable[[Table], tuple[T, Credentials]]) -> tuple[T, Table]:
+        """Propose ``change``, which returns a result and the new credentials."""
+        replica, evaluation = self._meta.leading()
+        before = self._newest(evaluation)
+        try:
+            result, after = change(before)
+        except KotobaError:
+            await confirm(replica)
+            raise
+        draft = self._meta.draft(replica)
+        table = _write(draft, before, after)
+        await self._meta.propose(replica, draft)
+        return result, table
+
+    def adopt(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
+        """Add the credentials of another cluster, as part of ``draft``. Ours win a conflict."""
+        before = self._newest(evaluation)
+        after = self._storable(others).overlaid(before.credentials)
+        if len(after.labels()) > len(before.credentials.labels()) and after.has_administrator:
+            _write(draft, before, after)
+
+    def borrow(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
+        """Mirror the primary's credentials on a standby, dropping those that the primary has
+        dropped. Those created locally stay, unless the primary has one of the same name.
+        """
+        before, lent = self._newest(evaluation), evaluation.plain(_BORROWED_KEY) or b""
+        others = self._storable(others)
+        labels = _labels_of(others)
+        after = before.credentials.overlaid(others, dropping=lent.decode().split())
+        if labels == lent and _entries(after) == _entries(before.credentials):
+            return
+        if after.has_administrator:
+            _write(draft, before, after)
+            draft.put(_BORROWED_KEY, labels)
+
+    def mark_all_borrowed(self, draft: Draft, evaluation: Evaluation) -> None:
+        """Mark all credentials as borrowed, so that the new primary controls their revocation."""
+        draft.put(_BORROWED_KEY, _labels_of(self._newest(evaluation).credentials))
+
+    def _storable(self, others: Credentials) -> Credentials:
+        return others if self._cluster_version() >= versions.ACCOUNTS else Credentials(others.keys)
+
+    def _newest(self, evaluation: Evaluation) -> Table:
+        value = evaluation.plain(keys.state(META_GROUP, _TABLE))
+        return self._founded if value is None else _decode_table(value)
+
+
+def size_of(accounts: Accounts) -> int:
+    """Return the stored size in bytes."""
+    return len(_encode(accounts))
+
+
+def _require_allowed(before: Credentials, after: Credentials) -> None:
+    if not (after.has_administrator or (before.is_open and after.is_open)):
+        raise InvalidRequest(
+            "This would leave the cluster without an administrator. First give another active "
+            "user the role admin, or create an admin key that does not expire"
+        )
+    size = size_of(after.accounts)
+    if size > ACCOUNTS_BYTES_MAX and size > size_of(before.accounts):
+        raise TooLarge(
+            f"Users, roles and grants may take at most {ACCOUNTS_BYTES_MAX} bytes; drop some",
+            limit=ACCOUNTS_BYTES_MAX,
+        )
+
+
+def _write(draft: Draft, before: Table, after: Credentials) -> Table:
+    table = Table(before.version + 1, after.keys, after.accounts)
+    draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
+    return table
+
+
+def _unless_known(table: Table, version: int) -> Table | None:
+    return None if table.version == version else table
+
+
+def _labels_of(credentials: Credentials) -> bytes:
+    return " ".join(credentials.labels()).encode()
+
+
+def _entries(credentials: Credentials) -> set[object]:
+    accounts = credentials.accounts
+    return {*credentials.keys, *accounts.users, *accounts.roles, *accounts.limited_keys}

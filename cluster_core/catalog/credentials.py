@@ -1,0 +1,211 @@
+"""Credentials: the stored form of API keys, users and roles, and how two sets of them merge."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Annotated, Final, Literal, TypeVar
+
+import msgspec
+from msgspec import Meta
+from msgspec.structs import replace
+
+from cluster_core.common.passwords import USER_NAME_PATTERN, PasswordHash
+from cluster_core.common.principals import ALL_DATABASES, PRIVILEGES, Privilege
+from cluster_core.common.types import Digest, Timestamp
+
+__all__ = [
+    "ADMIN",
+    "BUILT_IN_ROLES",
+    "DATABASE_PATTERN",
+    "HOME_DATABASE",
+    "KEYS_MAX",
+    "NO_ACCOUNTS",
+    "PUBLIC",
+    "ROLES_MAX",
+    "ROLE_NAME_PATTERN",
+    "USERS_MAX",
+    "Accounts",
+    "ApiKey",
+    "Credentials",
+    "Grant",
+    "LimitedKey",
+    "Role",
+    "User",
+    "UserRole",
+    "id_of",
+]
+
+T = TypeVar("T")
+
+KEYS_MAX: Final = 1_000
+"""The table is one value of 0.1 kB a key or user, written whole with each change."""
+USERS_MAX: Final = 1_000
+ROLES_MAX: Final = 1_000
+
+ROLE_NAME_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}\Z"
+DATABASE_PATTERN: Final = r"^[a-z0-9][a-z0-9._-]{0,62}\Z"
+"""The database of a grant, which need not exist."""
+
+HOME_DATABASE: Final = "<home>"
+"""In a grant, the home database of each user that has the role."""
+
+ADMIN: Final = "admin"
+PUBLIC: Final = "PUBLIC"
+"""The role that every user has."""
+
+Role = Literal["reader", "writer", "admin"]
+"""The role of an API key."""
+
+_Name = Annotated[str, Meta(max_length=64)]
+
+
+class ApiKey(msgspec.Struct, array_like=True, frozen=True):
+    """A stored API key. ``name`` is the principal of its requests; keys may share a name."""
+
+    id: str
+    name: str
+    role: Role
+    digest: Digest
+    """SHA-256 of the key."""
+    created_at: Timestamp
+    expires_at: Timestamp | None = None
+
+    @property
+    def is_permanent_admin(self) -> bool:
+        """True for an admin key that does not expire, and so can always create other keys."""
+        return self.role == "admin" and self.expires_at is None
+
+
+class LimitedKey(msgspec.Struct, array_like=True, frozen=True):
+    """An API key whose role holds only in ``databases``. It never administers the cluster."""
+
+    key: ApiKey
+    databases: tuple[Annotated[str, Meta(pattern=DATABASE_PATTERN)], ...]
+
+
+class User(msgspec.Struct, array_like=True, frozen=True):
+    name: Annotated[str, Meta(pattern=USER_NAME_PATTERN)]
+    password: PasswordHash
+    roles: tuple[_Name, ...] = ()
+    """Sorted, and without ``PUBLIC``."""
+    must_change_password: bool = False
+    is_suspended: bool = False
+    home: Annotated[str, Meta(pattern=DATABASE_PATTERN)] | None = None
+
+
+class Grant(msgspec.Struct, array_like=True, frozen=True, order=True):
+    database: _Name
+    """A name, ``ALL_DATABASES`` or ``HOME_DATABASE``."""
+    privilege: Privilege
+
+
+class UserRole(msgspec.Struct, array_like=True, frozen=True):
+    name: Annotated[str, Meta(pattern=ROLE_NAME_PATTERN)]
+    grants: tuple[Grant, ...] = ()
+
+
+def _everywhere(name: str, *privileges: Privilege) -> UserRole:
+    return UserRole(name, tuple(sorted(Grant(ALL_DATABASES, held) for held in privileges)))
+
+
+BUILT_IN_ROLES: Final = {
+    role.name: role
+    for role in (
+        UserRole(PUBLIC, (Grant(HOME_DATABASE, "access"),)),
+        _everywhere("reader", "access", "read"),
+        _everywhere("editor", "access", "read", "write"),
+        _everywhere("publisher", "access", "read", "write"),
+        _everywhere("architect", *PRIVILEGES),
+        _everywhere(ADMIN, *PRIVILEGES),
+    )
+}
+
+
+class Accounts(msgspec.Struct, array_like=True, frozen=True):
+    """The credentials that need cluster version 9.
+
+    They are stored and sent apart from the other keys. An older release ignores them all, so it
+    cannot mistake a limited key for an unlimited one.
+    """
+
+    users: Annotated[tuple[User, ...], Meta(max_length=2 * USERS_MAX)] = ()
+    roles: Annotated[tuple[UserRole, ...], Meta(max_length=2 * ROLES_MAX)] = ()
+    """The custom roles, and the built-in ones whose grants were changed."""
+    limited_keys: Annotated[tuple[LimitedKey, ...], Meta(max_length=2 * KEYS_MAX)] = ()
+
+    def roles_by_name(self) -> dict[str, UserRole]:
+        return BUILT_IN_ROLES | {role.name: role for role in self.roles}
+
+
+NO_ACCOUNTS: Final = Accounts()
+
+
+class Credentials(msgspec.Struct, array_like=True, frozen=True):
+    """Everything that authenticates a client of one cluster."""
+
+    keys: tuple[ApiKey, ...] = ()
+    accounts: Accounts = NO_ACCOUNTS
+
+    @property
+    def is_open(self) -> bool:
+        """True if requests need no credentials. A limited key never exists alone."""
+        return not (self.keys or self.accounts.users)
+
+    @property
+    def has_administrator(self) -> bool:
+        """True if an active user has the role ``admin``, or a permanent admin key exists."""
+        return any(key.is_permanent_admin for key in self.keys) or any(
+            ADMIN in user.roles and not user.is_suspended for user in self.accounts.users
+        )
+
+    def labels(self) -> list[str]:
+        """Return a distinct word for each key, user and stored role."""
+        accounts = self.accounts
+        return [
+            *map(_key_label, self.keys),
+            *map(_limited_label, accounts.limited_keys),
+            *map(_user_label, accounts.users),
+            *map(_role_label, accounts.roles),
+        ]
+
+    def overlaid(self, others: Credentials, dropping: Iterable[str] = ()) -> Credentials:
+        """Return these without the labels ``dropping``, plus ``others``, which win a conflict."""
+        gone = set(dropping)
+
+        def merged(
+            own: tuple[T, ...], added: tuple[T, ...], label: Callable[[T], str]
+        ) -> tuple[T, ...]:
+            kept = (entry for entry in own if label(entry) not in gone)
+            return tuple({label(entry): entry for entry in (*kept, *added)}.values())
+
+        ours, theirs = self.accounts, others.accounts
+        roles = merged(ours.roles, theirs.roles, _role_label)
+        known = Accounts(roles=roles).roles_by_name()
+        users = tuple(
+            replace(user, roles=tuple(role for role in user.roles if role in known))
+            for user in merged(ours.users, theirs.users, _user_label)
+        )
+        limited = merged(ours.limited_keys, theirs.limited_keys, _limited_label)
+        keys = merged(self.keys, others.keys, _key_label)
+        return Credentials(keys, Accounts(users, roles, limited))
+
+
+def id_of(digest: Digest) -> str:
+    """The id of the key with this SHA-256."""
+    return digest[:8].hex()
+
+
+def _key_label(key: ApiKey) -> str:
+    return key.id
+
+
+def _limited_label(limited: LimitedKey) -> str:
+    return limited.key.id
+
+
+def _user_label(user: User) -> str:
+    return f"user:{user.name}"
+
+
+def _role_label(role: UserRole) -> str:
+    return f"role:{role.name}"

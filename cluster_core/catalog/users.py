@@ -1,0 +1,448 @@
+"""Users and roles: one method for each of Cypher's administration commands.
+
+The caller authorizes a command. A password is hashed here, so only its hash reaches the leader and
+the log. A method returns False if it changed nothing, and raises NotFound, AlreadyExists, TooLarge,
+or InvalidRequest, for example if no administrator would remain.
+
+``client`` is the sender of a command. Its session outlasts a change of its own password, and
+continues as the first user if it creates that.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
+
+from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import (
+    ADMIN,
+    BUILT_IN_ROLES,
+    DATABASE_PATTERN,
+    HOME_DATABASE,
+    PUBLIC,
+    ROLE_NAME_PATTERN,
+    ROLES_MAX,
+    USERS_MAX,
+    Accounts,
+    Credentials,
+    Grant,
+    User,
+    UserRole,
+)
+from cluster_core.catalog.logins import Logins, source_of
+from cluster_core.catalog.password_hasher import PasswordHasher
+from cluster_core.common.activity import ClientInfo
+from cluster_core.common.passwords import (
+    SALT_BYTES,
+    USER_NAME_PATTERN,
+    FirstUser,
+    PasswordHash,
+    require_valid_password,
+)
+from cluster_core.common.ports import Random
+from cluster_core.common.principals import ALL_DATABASES, UNRESTRICTED, Privilege
+from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, TooLarge
+
+__all__ = [
+    "ALL_DATABASES",
+    "HOME_DATABASE",
+    "PUBLIC",
+    "Grant",
+    "User",
+    "UserRole",
+    "Users",
+    "initial_accounts",
+]
+
+log = logging.getLogger("kotoba.keys")
+
+_NAME_SHOWN_MAX: Final = 64
+
+
+@dataclass(slots=True)
+class _Draft:
+    """The users and roles by name, while a command edits them."""
+
+    users: dict[str, User]
+    roles: dict[str, UserRole]
+    is_open: bool
+
+    def user(self, name: str) -> User:
+        if name not in self.users:
+            raise NotFound(f"User '{name[:_NAME_SHOWN_MAX]}' does not exist")
+        return self.users[name]
+
+    def role(self, name: str) -> UserRole:
+        if name not in self.roles:
+            raise NotFound(f"Role '{name[:_NAME_SHOWN_MAX]}' does not exist")
+        return self.roles[name]
+
+    def add_user(self, user: User) -> None:
+        if user.name in self.users:
+            raise AlreadyExists(f"User '{user.name}' already exists")
+        self.users[user.name] = user
+
+    def add_role(self, role: UserRole) -> None:
+        if role.name in self.roles:
+            raise AlreadyExists(f"Role '{role.name}' already exists")
+        self.roles[role.name] = role
+
+    def remove_role(self, name: str, successor: str | None = None) -> UserRole:
+        """Remove a custom role. Its members get the role ``successor`` instead."""
+        role = self.role(name)
+        if name in BUILT_IN_ROLES:
+            raise InvalidRequest(f"The built-in role '{name}' cannot be dropped or renamed")
+        del self.roles[name]
+        for user in self.users.values():
+            if name in user.roles:
+                self.set_roles(user, {*user.roles, successor or name} - {name})
+        return role
+
+    def set_roles(self, user: User, roles: Iterable[str]) -> None:
+        self.users[user.name] = replace(user, roles=tuple(sorted(roles)))
+
+
+class Users:
+    """Administers users and roles. ``logins`` authenticates them."""
+
+    def __init__(
+        self, table: CredentialTable, hasher: PasswordHasher, random: Random, cost: int
+    ) -> None:
+        self.logins: Final = Logins(table, hasher, cost)
+        self._table = table
+        self._hasher = hasher
+        self._random = random
+        self._cost = cost
+
+    # Listings.
+
+    async def users(self, deadline: float) -> list[User]:
+        """Return all users, by name."""
+        accounts = (await self._table.read(deadline)).accounts
+        return sorted(accounts.users, key=lambda user: user.name)
+
+    async def roles(self, deadline: float) -> list[UserRole]:
+        """Return all roles with their grants, by name, including the built-in ones."""
+        roles = (await self._table.read(deadline)).accounts.roles_by_name()
+        return [roles[name] for name in sorted(roles)]
+
+    # Users.
+
+    async def create_user(
+        self,
+        name: str,
+        password: str,
+        deadline: float,
+        *,
+        must_change_password: bool = True,
+        is_suspended: bool = False,
+        home: str | None = None,
+        if_not_exists: bool = False,
+        or_replace: bool = False,
+        client: ClientInfo | None = None,
+    ) -> bool:
+        """Create a user without roles. The first user of an open cluster gets ``admin``."""
+        _require_user_name(name)
+        home = None if home is None else _database_name(home)
+        hashed = await self._hash(password, client)
+        user = User(name, hashed, (), must_change_password, is_suspended, home)
+        is_first = False
+
+        def create(draft: _Draft) -> None:
+            nonlocal is_first
+            is_first = draft.is_open
+            if is_first and is_suspended:
+                raise InvalidRequest("The first user turns authentication on, so must be active")
+            if or_replace:
+                _require_other(name, client, "replace")
+                draft.users.pop(name, None)
+            if not (if_not_exists and name in draft.users):
+                draft.add_user(replace(user, roles=(ADMIN,)) if is_first else user)
+                _require_at_most(len(draft.users), USERS_MAX, "users")
+
+        is_changed = await self._change(create, deadline)
+        if is_first:
+            log.warning("the first user, %s, is an admin; requests now need credentials", name)
+            if client is not None and client.principal is UNRESTRICTED:
+                self._continue_as(client, name, hashed)
+        return is_changed
+
+    async def alter_user(
+        self,
+        name: str,
+        deadline: float,
+        *,
+        password: str | None = None,
+        must_change_password: bool | None = None,
+        is_suspended: bool | None = None,
+        home: str | UnsetType | None = UNSET,
+        if_exists: bool = False,
+        client: ClientInfo | None = None,
+    ) -> bool:
+        """Change the given attributes of a user. ``home=None`` removes the home database."""
+        if is_suspended:
+            _require_other(name, client, "suspend")
+        given = {"must_change_password": must_change_password, "is_suspended": is_suspended}
+        changes: dict[str, object] = {key: flag for key, flag in given.items() if flag is not None}
+        if home is not UNSET:
+            changes["home"] = None if home is None else _database_name(home)
+        hashed = None
+        if password is not None:
+            hashed = changes["password"] = await self._hash(password, client)
+
+        def alter(draft: _Draft) -> None:
+            if name in draft.users or not if_exists:
+                draft.users[name] = replace(draft.user(name), **changes)
+
+        is_changed = await self._change(alter, deadline)
+        if hashed is not None and client is not None and _is_own(name, client):
+            self._continue_as(client, name, hashed)
+        return is_changed
+
+    async def change_password(
+        self, client: ClientInfo, old: str, new: str, deadline: float
+    ) -> bool:
+        """Change the client's own password. A wrong ``old`` counts as a failed login."""
+        if not client.principal.is_user:
+            raise InvalidRequest("Only a user has a password, and this client logged in as none")
+        if old == new:
+            raise InvalidRequest("Old password and new password cannot be the same")
+        require_valid_password(new)
+        name = client.principal.name
+        proven = await self.logins.log_in(name, old, _host_of(client))
+        if proven is None:
+            raise InvalidRequest("The old password is wrong")
+        hashed = await self._hash(new, client)
+
+        def change(draft: _Draft) -> None:
+            user = draft.user(name)
+            if user.password.salt not in (proven.password_id, hashed.salt):
+                raise InvalidRequest("The old password is wrong")
+            draft.users[name] = replace(user, password=hashed, must_change_password=False)
+
+        await self._change(change, deadline)
+        self._continue_as(client, name, hashed)
+        return True
+
+    async def rename_user(
+        self,
+        name: str,
+        new_name: str,
+        deadline: float,
+        *,
+        if_exists: bool = False,
+        client: ClientInfo | None = None,
+    ) -> bool:
+        """Rename a user, which ends the user's other sessions."""
+        _require_user_name(new_name)
+        renamed: User | None = None
+
+        def rename(draft: _Draft) -> None:
+            nonlocal renamed
+            if name in draft.users or not if_exists:
+                renamed = replace(draft.user(name), name=new_name)
+                draft.add_user(renamed)
+                del draft.users[name]
+
+        is_changed = await self._change(rename, deadline)
+        is_own = client is not None and _is_own(name, client)
+        if client and is_own and renamed and renamed.password.salt == client.principal.password_id:
+            self._continue_as(client, new_name, renamed.password)
+        return is_changed
+
+    async def drop_user(
+        self,
+        name: str,
+        deadline: float,
+        *,
+        if_exists: bool = False,
+        client: ClientInfo | None = None,
+    ) -> bool:
+        _require_other(name, client, "drop")
+
+        def drop(draft: _Draft) -> None:
+            if name in draft.users or not if_exists:
+                del draft.users[draft.user(name).name]
+
+        return await self._change(drop, deadline)
+
+    # Roles.
+
+    async def create_role(
+        self,
+        name: str,
+        deadline: float,
+        *,
+        copy_of: str | None = None,
+        if_not_exists: bool = False,
+        or_replace: bool = False,
+    ) -> bool:
+        """Create a role. A copy of ``admin`` has its grants, but administers nothing."""
+        _require_role_name(name)
+
+        def create(draft: _Draft) -> None:
+            grants = () if copy_of is None else draft.role(copy_of).grants
+            if or_replace and name in draft.roles:
+                draft.remove_role(name)
+            if not (if_not_exists and name in draft.roles):
+                draft.add_role(UserRole(name, grants))
+                _require_at_most(len(draft.roles) - len(BUILT_IN_ROLES), ROLES_MAX, "custom roles")
+
+        return await self._change(create, deadline)
+
+    async def rename_role(
+        self, name: str, new_name: str, deadline: float, *, if_exists: bool = False
+    ) -> bool:
+        _require_role_name(new_name)
+
+        def rename(draft: _Draft) -> None:
+            if name in draft.roles or not if_exists:
+                draft.add_role(replace(draft.role(name), name=new_name))
+                draft.remove_role(name, successor=new_name)
+
+        return await self._change(rename, deadline)
+
+    async def drop_role(self, name: str, deadline: float, *, if_exists: bool = False) -> bool:
+        def drop(draft: _Draft) -> None:
+            if name in draft.roles or not if_exists:
+                draft.remove_role(name)
+
+        return await self._change(drop, deadline)
+
+    async def grant_roles(
+        self, roles: Sequence[str], users: Sequence[str], deadline: float
+    ) -> bool:
+        def grant(draft: _Draft) -> None:
+            added = {draft.role(role).name for role in roles} - {PUBLIC}
+            for user in map(draft.user, users):
+                draft.set_roles(user, added.union(user.roles))
+
+        return await self._change(grant, deadline)
+
+    async def revoke_roles(
+        self, roles: Sequence[str], users: Sequence[str], deadline: float
+    ) -> bool:
+        if PUBLIC in roles:
+            raise InvalidRequest(f"Every user has the role {PUBLIC}; it cannot be revoked")
+
+        def revoke(draft: _Draft) -> None:
+            removed = {draft.role(role).name for role in roles}
+            for user in map(draft.user, users):
+                draft.set_roles(user, set(user.roles) - removed)
+
+        return await self._change(revoke, deadline)
+
+    # Privileges.
+
+    async def grant(
+        self,
+        privileges: Sequence[Privilege],
+        databases: Sequence[str],
+        roles: Sequence[str],
+        deadline: float,
+    ) -> bool:
+        """Grant privileges on databases, each a name, ALL_DATABASES or HOME_DATABASE."""
+        return await self._change_grants(_grants(privileges, databases).union, roles, deadline)
+
+    async def revoke(
+        self,
+        privileges: Sequence[Privilege],
+        databases: Sequence[str],
+        roles: Sequence[str],
+        deadline: float,
+    ) -> bool:
+        """Remove exactly these grants. One on ALL_DATABASES is distinct from one on a name."""
+        revoked = _grants(privileges, databases)
+        return await self._change_grants(lambda held: held - revoked, roles, deadline)
+
+    async def _change_grants(
+        self, change: Callable[[set[Grant]], set[Grant]], roles: Sequence[str], deadline: float
+    ) -> bool:
+        if ADMIN in roles:
+            raise InvalidRequest(f"The role {ADMIN} always has every privilege")
+
+        def edit(draft: _Draft) -> None:
+            for role in map(draft.role, roles):
+                grants = tuple(sorted(change(set(role.grants))))
+                draft.roles[role.name] = replace(role, grants=grants)
+
+        return await self._change(edit, deadline)
+
+    async def _change(self, edit: Callable[[_Draft], None], deadline: float) -> bool:
+        def edited(before: Credentials) -> Accounts:
+            accounts = before.accounts
+            users = {user.name: user for user in accounts.users}
+            draft = _Draft(users, accounts.roles_by_name(), before.is_open)
+            edit(draft)
+            roles = (role for role in draft.roles.values() if role != BUILT_IN_ROLES.get(role.name))
+            return replace(accounts, users=tuple(draft.users.values()), roles=tuple(roles))
+
+        return await self._table.change_accounts(edited, deadline)
+
+    async def _hash(self, password: str, client: ClientInfo | None) -> PasswordHash:
+        require_valid_password(password)
+        self._table.require_accounts()
+        salt = self._random.randbytes(SALT_BYTES)
+        return await self._hasher.hash(password, salt, self._cost, source_of(_host_of(client)))
+
+    def _continue_as(self, client: ClientInfo, name: str, password: PasswordHash) -> None:
+        principal = self._table.principals(may_be_old=True).of_user(name)
+        if principal is not None and principal.password_id == password.salt:
+            client.principal = principal
+            if client.on_login is not None:
+                client.on_login(principal)
+
+
+def initial_accounts(first_user: FirstUser | None) -> Accounts:
+    """Return the accounts of a new cluster: the administrator given at bootstrap, if any."""
+    if first_user is None:
+        return Accounts()
+    return Accounts(users=(User(first_user.name, first_user.password, (ADMIN,)),))
+
+
+def _host_of(client: ClientInfo | None) -> str:
+    return "" if client is None or client.address is None else client.address[0]
+
+
+def _is_own(name: str, client: ClientInfo) -> bool:
+    return client.principal.is_user and client.principal.name == name
+
+
+def _require_other(name: str, client: ClientInfo | None, verb: str) -> None:
+    if client is not None and _is_own(name, client):
+        raise InvalidRequest(f"You cannot {verb} your own user")
+
+
+def _require_user_name(name: str) -> None:
+    if not re.fullmatch(USER_NAME_PATTERN, name):
+        raise InvalidRequest("A user name has 1 to 64 letters, digits, dots, hyphens, _, + or @")
+
+
+def _require_role_name(name: str) -> None:
+    if not re.fullmatch(ROLE_NAME_PATTERN, name):
+        raise InvalidRequest("A role name has 1 to 64 letters, digits, dots, hyphens or _")
+
+
+def _require_at_most(count: int, limit: int, what: str) -> None:
+    if count > limit:
+        raise TooLarge(f"At most {limit} {what} are allowed; drop some", limit=limit)
+
+
+def _database_name(name: str) -> str:
+    if not re.fullmatch(DATABASE_PATTERN, name.lower()):
+        raise InvalidRequest(f"'{name[:_NAME_SHOWN_MAX]}' is not a valid database name")
+    return name.lower()
+
+
+def _grants(privileges: Sequence[Privilege], databases: Sequence[str]) -> set[Grant]:
+    return {
+        Grant(name if name in (ALL_DATABASES, HOME_DATABASE) else _database_name(name), privilege)
+        for name in databases
+        for privilege in privileges
+    }

@@ -1,0 +1,61 @@
+"""Principal: the user or API key on whose behalf a request runs, and its privileges."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final, Literal, get_args
+
+__all__ = [
+    "ALL_DATABASES",
+    "DEFAULT_HOME",
+    "PRIVILEGES",
+    "UNRESTRICTED",
+    "Principal",
+    "Privilege",
+]
+
+Privilege = Literal["access", "read", "write", "index", "constraint"]
+PRIVILEGES: Final[tuple[Privilege, ...]] = get_args(Privilege)
+
+ALL_DATABASES: Final = "*"
+DEFAULT_HOME: Final = "neo4j"
+"""The database of a principal without a home database of its own."""
+
+
+@dataclass(frozen=True, slots=True)
+class Principal:
+    """The result of authentication, as of one version of the credential table."""
+
+    name: str
+    id: str
+    """A key's id, or ``user:<name>``. It is empty if nobody was authenticated."""
+    roles: tuple[str, ...] = ()
+    privileges: Mapping[str, frozenset[Privilege]] = field(default_factory=dict)
+    """The effective privileges by database. ``ALL_DATABASES`` stands for those not listed."""
+    is_admin: bool = False
+    """May administer the cluster, which includes its users and keys."""
+    is_user: bool = False
+    home: str | None = None
+    must_change_password: bool = False
+    """If true, the principal has no privileges and is no admin."""
+    password_id: bytes = field(default=b"", repr=False)
+    """Differs for each password that a user has had, so that a login ends with its password."""
+
+    @property
+    def idempotency_scope(self) -> str:
+        """A key's name, so that a retry survives key rotation. No such name has a user's colon."""
+        return self.id if self.is_user else self.name
+
+    def may(self, privilege: Privilege, database: str) -> bool:
+        """Return True if the principal has ``privilege`` on ``database``, a lower-case name."""
+        held = self.privileges.get(database)
+        if held is None:
+            held = self.privileges.get(ALL_DATABASES, frozenset())
+        return privilege in held
+
+
+UNRESTRICTED: Final = Principal(
+    "", "", ("admin",), {ALL_DATABASES: frozenset(PRIVILEGES)}, is_admin=True
+)
+"""Every client of an open cluster, and the program that embeds a server."""
