@@ -31,6 +31,9 @@ DIVERGENCE_COUNT: Final = 9
 DATABASES: Final = 9
 """Databases other than ``neo4j``."""
 
+ACCOUNTS: Final = 9
+"""Users, roles, and API keys that are limited to databases."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 
