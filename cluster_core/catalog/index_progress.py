@@ -271,8 +271,8 @@ class IndexProgress:
 
     async def _serve_declared(self, peer: NodeId, ids: list[int]) -> list[int]:
         """Return those of the given indexes that the local catalog has, and has not dropped."""
-        get = self._engine.get
-        values = filter(None, (get(DATA, keys.index_definition(META_GROUP, one)) for one in ids))
+        names = (keys.index_definition(META_GROUP, index, self._router.database) for index in ids)
+        values = filter(None, (self._engine.get(DATA, name) for name in names))
         found = map(decode_definition, values)
         return [one.id for one in found if one.state < IndexState.DROPPING]
 

@@ -49,7 +49,7 @@ from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import Problem, invalid
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.graph.requests.validation import check_operation
-from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation, read_definitions
 from cluster_core.replication.methods import Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
@@ -162,6 +162,7 @@ class IndexTable:
         """Set once a search index has been declared."""
         self._cache = IndexCache()
         self._cached: Replica | None = None
+        self._changed: set[int] = set()
         meta.serve(_CHANGE, self._serve_change)
         meta.serve(_NEWEST, self._serve_table)
 
@@ -169,18 +170,21 @@ class IndexTable:
 
     def cache(self) -> IndexCache:
         """Return the definitions in the local meta replica, for use in this turn."""
-        replica = self._meta.replica
+        replica, database = self._meta.replica, self._meta.database
         if replica is not self._cached:  # a snapshot replaces the replica
-            stored = [] if replica is None else replica.table(keys.INDEX)
-            self._cache = IndexCache(decode_definition(value) for _, value in stored)
-            self._cached = replica
-        if replica is not None and replica.changed_indexes:
-            for index in sorted(replica.changed_indexes):
-                if value := self._engine.get(DATA, keys.index_definition(META_GROUP, index)):
+            self._cache, self._cached, self._changed = IndexCache(), replica, set()
+            if replica is not None:
+                self._cache = IndexCache(read_definitions(self._engine, META_GROUP, database))
+                replica.catalogs.changed_indexes[database] = self._changed
+        if self._changed:
+            for index in sorted(self._changed):
+                if value := self._engine.get(
+                    DATA, keys.index_definition(META_GROUP, index, database)
+                ):
                     self._cache.put(decode_definition(value))
                 else:
                     self._cache.remove(index)
-            replica.changed_indexes.clear()
+            self._changed.clear()
         return self._cache
 
     @property
@@ -488,7 +492,7 @@ def drop_in(draft: Draft, *definitions: IndexDefinition) -> None:
 
 def _next_id(draft: Draft, evaluation: Evaluation, count: int = 1) -> int:
     """Assign ``count`` consecutive ids, and return the first."""
-    key = keys.state(META_GROUP, LAST_INDEX_STATE)
+    key = evaluation.state_key(LAST_INDEX_STATE)
     index = int.from_bytes(evaluation.plain(key) or b"", "big") + 1
     draft.put(key, (index + count - 1).to_bytes(4, "big"))
     return index

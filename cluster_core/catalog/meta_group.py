@@ -6,6 +6,9 @@ runs only at the leader: it reads the current state, writes its changes into a d
 it, all in one turn of the event loop. Every server has a replica of the meta group, and finds the
 outcome there (:attr:`MetaGroup.replica`).
 
+Each database has its own index definitions, mode and restore job, which it reaches through a view
+(:meth:`MetaGroup.for_database`). Their keys have one prefix, so a drop deletes one range.
+
 A minimal example to copy is ``Motto`` in ``tests/simulation/scenarios/test_meta_group.py``.
 """
 
@@ -13,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from copy import copy
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
@@ -24,6 +28,7 @@ from cluster_core.replication.methods import Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
+from cluster_core.storage import keys
 
 __all__ = ["MetaGroup"]
 
@@ -32,9 +37,26 @@ class MetaGroup:
     """Routes catalog commands to the meta group's leader, and proposes them there."""
 
     def __init__(self, router: Router, clock: HybridClock, config: ClusterConfig) -> None:
-        self._router = router
+        self.database = router.database
+        self._router = router.for_catalog()
+        self._rpc = router.rpc
         self._clock = clock
         self._timeout_s = config.limits.timeout_ms / 1000
+
+    def for_database(self, database: int) -> MetaGroup:
+        """Return a view of the keys of ``database``, which need not be open. RPC is unchanged."""
+        view = copy(self)
+        view.database = database
+        return view
+
+    def key(self, name: bytes) -> bytes:
+        """Return the key of a state that each database has its own of."""
+        return keys.state(META_GROUP, name, self.database)
+
+    def state(self, name: bytes) -> bytes | None:
+        """Return the locally applied value under :meth:`key`."""
+        replica = self.replica
+        return None if replica is None else replica.state(name, self.database)
 
     @property
     def replica(self) -> Replica | None:
@@ -43,9 +65,11 @@ class MetaGroup:
         return None if replica is None or replica.failed is not None else replica
 
     def mode(self) -> Mode:
-        """Return the cluster's mode as known locally. Each partition also has its own."""
+        """Return the database's mode as known locally. Each partition also has its own."""
         replica = self.replica
-        return Mode() if replica is None else replica.mode
+        if replica is None:
+            return Mode()
+        return replica.catalogs.mode(self.database) if self.database else replica.mode
 
     async def ask(
         self, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
@@ -63,7 +87,7 @@ class MetaGroup:
             nonlocal may_decide
             may_decide = True
             try:
-                return await self._router.rpc.call(node, method, request, deadline)
+                return await self._rpc.call(node, method, request, deadline)
             except NoLeader:
                 may_decide = False
                 raise
@@ -84,7 +108,7 @@ class MetaGroup:
         self, method: Method[RequestT, ResponseT], request: RequestT, deadline: float
     ) -> list[ResponseT]:
         """Return the responses of all reachable peers, each from its possibly stale state."""
-        rpc = self._router.rpc
+        rpc = self._rpc
         return await rpc.call_each(sorted(rpc.peers), method, request, deadline)
 
     # At the leader.
@@ -102,17 +126,22 @@ class MetaGroup:
             except ClockCeiling as error:  # over after one sync; NoLeader makes `ask` try again
                 raise NoLeader(error.detail) from None
 
-        self._router.rpc.serve(method, serve_or_defer)
+        self._rpc.serve(method, serve_or_defer)
 
     def leading(self) -> tuple[Replica, Evaluation]:
-        """See :meth:`Router.leading`."""
-        return self._router.leading(META_GROUP)
+        """See :meth:`Router.leading`. The evaluation has this database's mode and indexes."""
+        replica, evaluation = self._router.leading(META_GROUP)
+        return replica, evaluation.for_database(self.database)
 
     def draft(self, replica: Replica) -> Draft:
         """Begin a command with a fresh timestamp."""
         draft = replica.draft()
         draft.advance(self._clock.now())
-        return draft
+        return self.within(draft)
+
+    def within(self, draft: Draft) -> Draft:
+        """Return the same command, for changes to the mode and the indexes of this database."""
+        return draft.for_database(self.database)
 
     async def propose(self, replica: Replica, draft: Draft) -> None:
         """Propose ``draft`` and wait until it is applied here. Call it in the turn that filled it.

@@ -1,8 +1,8 @@
 """Entry point of the Cypher engine: statement preparation and the plan cache.
 
-A statement is parsed and bound once, cached by its text, and planned again when the statistics
-change. It has two plans: one reads the store, and its estimated cost decides whether and how long
-the statement waits for the column cache; the other reads the cache, up to the first write.
+A statement is parsed and bound once, cached by its database and text, and planned again when the
+statistics change. It has two plans: one reads the store, and its estimated cost decides whether and
+how long the statement waits for the column cache; the other reads the cache, up to the first write.
 """
 
 from __future__ import annotations
@@ -58,14 +58,14 @@ _CHARACTERS_MIN: Final = 250
 """The least size that a cached program is counted with."""
 
 
-async def prepare(text: str, limits: LimitConfig) -> Program:
+async def prepare(text: str, limits: LimitConfig, database: int = 0) -> Program:
     """Return the program for ``text``, cached if possible. Raises CypherError and TooLarge."""
-    program = _programs.find(text, limits)
+    program = _programs.find((database, text), limits)
     if program is None:
         _require_short(text, limits)
         program = await _in_thread_if_long(len(text), partial(_program, text, limits))
         if isinstance(program, _QueryProgram):
-            _programs.keep(program)
+            _programs.keep((database, text), program)
     return program
 
 
@@ -269,25 +269,28 @@ class _QueryProgram:
 
 
 class _ProgramCache:
-    """LRU cache of programs, keyed by statement text."""
+    """LRU cache of programs, keyed by database and statement text."""
 
     def __init__(self) -> None:
-        self._by_text: OrderedDict[str, _QueryProgram] = OrderedDict()
+        self._by_text: OrderedDict[tuple[int, str], _QueryProgram] = OrderedDict()
         self._characters = 0
 
-    def find(self, text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram | None:
-        program = self._by_text.get(text)
+    def find(
+        self, key: tuple[int, str], limits: LimitConfig
+    ) -> _QueryProgram | SchemaProgram | None:
+        program = self._by_text.get(key)
         if program is None or not program.is_current:
             return None
-        self._by_text.move_to_end(text)
+        self._by_text.move_to_end(key)
         return program if program.limits is limits or program.limits == limits else None
 
-    def keep(self, program: _QueryProgram) -> None:
-        if program.text not in self._by_text:
+    def keep(self, key: tuple[int, str], program: _QueryProgram) -> None:
+        if key not in self._by_text:
             self._characters += max(len(program.text), _CHARACTERS_MIN)
-        self._by_text[program.text] = program
+        self._by_text[key] = program
         while self._characters > _CACHED_CHARACTERS_MAX and len(self._by_text) > 1:
-            self._characters -= max(len(self._by_text.popitem(last=False)[0]), _CHARACTERS_MIN)
+            _, oldest = self._by_text.popitem(last=False)
+            self._characters -= max(len(oldest.text), _CHARACTERS_MIN)
 
 
 _programs: Final = _ProgramCache()

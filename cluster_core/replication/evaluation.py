@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from copy import copy
 from operator import itemgetter
 from typing import Final
 
@@ -36,7 +37,7 @@ from cluster_core.replication.segments import SegmentIndex, is_segment
 from cluster_core.replication.writer_queue import WriterQueue
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["Draft", "Evaluation", "read_horizon", "timed_since"]
+__all__ = ["Draft", "Evaluation", "read_definitions", "read_horizon", "timed_since"]
 
 HISTORY: Final = b"history"
 """The name of the state key that holds a partition's GC threshold (``mvcc_gc.py``)."""
@@ -63,16 +64,6 @@ class Evaluation:
         last_written: Timestamp = keys.TIMESTAMP_MAX,
     ) -> None:
         self.group = group
-        self.indexes: Indexes = {}
-        self.unique_indexes: UniqueIndexes = {}
-        self.edge_indexes: UniqueIndexes = {}
-        self.constraints: Constraints = {}
-        self.index_names: dict[str, int] = {}
-        """In the meta group, the ids of the named indexes that are not being dropped."""
-        self.definitions: dict[int, IndexDefinition] = {}
-        """Index definitions by id, including those in flight."""
-        self.mode: Mode = read_mode(engine, group)
-        """The group's mode, applied or in flight."""
         self.horizon = read_horizon(engine, group)
         """The GC threshold, applied or in flight."""
         self.is_timed = timed_since(engine, group) is not None
@@ -111,7 +102,40 @@ class Evaluation:
         self._flight: deque[Draft] = deque()
         for intent in intents:
             self._take(intent)
-        self._define(_definitions(engine, group))
+        self._databases: dict[int, Evaluation] = {0: self} if group == META_GROUP else {}
+        self._read_catalog(0)
+
+    def _read_catalog(self, database: int) -> None:
+        engine, group = self._engine, self.group
+        self.database = database
+        """In the meta group, the database whose mode and indexes this object has. Otherwise 0."""
+        self.indexes: Indexes = {}
+        self.unique_indexes: UniqueIndexes = {}
+        self.edge_indexes: UniqueIndexes = {}
+        self.constraints: Constraints = {}
+        self.index_names: dict[str, int] = {}
+        """In the meta group, the ids of the named indexes that are not being dropped."""
+        self.definitions: dict[int, IndexDefinition] = {}
+        """Index definitions by id, including those in flight."""
+        self.mode: Mode = read_mode(engine, group, database)
+        """The group's mode, applied or in flight."""
+        self._define(read_definitions(engine, group, database))
+
+    def for_database(self, database: int) -> Evaluation:
+        """The meta group's evaluation with the mode and indexes of ``database``.
+
+        It shares the overlay. Only it changes those keys, so it starts from the applied state.
+        """
+        view = self._databases.get(database)
+        if view is None:
+            assert self.group == META_GROUP
+            view = self._databases[database] = copy(self)
+            view._read_catalog(database)
+        return view
+
+    def state_key(self, name: bytes) -> bytes:
+        """The key of a state that each database has its own of."""
+        return keys.state(self.group, name, self.database)
 
     def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
         """The newest version of ``user_key``, with an empty value for a tombstone.
@@ -423,6 +447,24 @@ class Draft:
     def __bool__(self) -> bool:
         return bool(self._puts or self._deletes or self._cleared or self._gathered or self._table)
 
+    def for_database(self, database: int) -> Draft:
+        """This command of the meta group, whose mode and index changes are for ``database``.
+
+        Either draft may be proposed, with the writes of both. Set the timestamp first.
+        """
+        if database == self._evaluation.database:
+            return self
+        view = copy(self)
+        view._evaluation = self._evaluation.for_database(database)
+        return view
+
+    def clear_catalog(self, database: int) -> None:
+        """Delete the mode, indexes and other state of a dropped database in the meta group."""
+        assert database
+        prefix = keys.catalog_prefix(META_GROUP, database)
+        self.clear(prefix, keys.after(prefix))
+        self._evaluation._databases.pop(database, None)
+
     def advance(self, timestamp: Timestamp) -> None:
         """Set the timestamp of the next operation."""
         assert timestamp > self.timestamp
@@ -493,22 +535,25 @@ class Draft:
             before = self._evaluation.definitions.get(one.id)
             is_forward = before is None or _stage(before) < _stage(one)
             assert is_forward, "a state only moves forward"
-            self.put(keys.index_definition(self._evaluation.group, one.id), encode_definition(one))
+            self.put(self._index_key(one.id), encode_definition(one))
         self._evaluation._define(definitions)
 
     def undefine(self, index: int) -> None:
         """Remove an index from the meta group, once it is GONE in every partition."""
-        self.delete(keys.index_definition(self._evaluation.group, index))
+        self.delete(self._index_key(index))
         del self._evaluation.definitions[index]
+
+    def _index_key(self, index: int) -> bytes:
+        return keys.index_definition(self._evaluation.group, index, self._evaluation.database)
 
     def enter(self, mode: Mode) -> None:
         """Change the mode. The next evaluation already obeys it.
 
-        This must be the command's first put, which is where replicas look for it.
+        In a partition this must be the command's first put, which is where replicas look for it.
         """
-        assert not self._puts
+        assert not self._puts or self._evaluation.group == META_GROUP
         assert mode.turn > self._evaluation.mode.turn
-        self.put(mode_key(self._evaluation.group), encode_mode(mode))
+        self.put(mode_key(self._evaluation.group, self._evaluation.database), encode_mode(mode))
         self._evaluation.mode = mode
         self._evaluation._note_written(self.timestamp)
 
@@ -622,8 +667,9 @@ def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:
     return int.from_bytes(value, "big") if value else None
 
 
-def _definitions(engine: Engine, group: GroupId) -> list[IndexDefinition]:
-    prefix = keys.table_prefix(group, keys.INDEX)
+def read_definitions(engine: Engine, group: GroupId, database: int = 0) -> list[IndexDefinition]:
+    """The applied index definitions of a partition, or of ``database`` in the meta group."""
+    prefix = keys.catalog_prefix(group, database) + keys.INDEX
     return [decode_definition(value) for _, value in engine.scan(DATA, prefix, keys.after(prefix))]
 
 

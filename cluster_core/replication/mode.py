@@ -117,11 +117,11 @@ encode_mode: Final = msgspec.msgpack.Encoder().encode
 decode_mode: Final = msgspec.msgpack.Decoder(Mode).decode
 
 
-def mode_key(group: GroupId) -> bytes:
-    return keys.state(group, b"mode")
+def mode_key(group: GroupId, database: int = 0) -> bytes:
+    return keys.state(group, b"mode", database)
 
 
-def read_mode(engine: Engine, group: GroupId) -> Mode:
-    """The applied mode of ``group``."""
-    value = engine.get(DATA, mode_key(group))
+def read_mode(engine: Engine, group: GroupId, database: int = 0) -> Mode:
+    """The applied mode of ``group``. The meta group has one for each database."""
+    value = engine.get(DATA, mode_key(group, database))
     return Mode() if value is None else decode_mode(value)

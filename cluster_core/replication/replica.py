@@ -29,6 +29,7 @@ from cluster_core.raft import (
 )
 from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
 from cluster_core.replication.ack_barrier import AckBarrier
+from cluster_core.replication.applied_catalogs import AppliedCatalogs
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import Draft, Evaluation, read_horizon
 from cluster_core.replication.intents import IntentIndex, decode_stored_intent
@@ -106,11 +107,13 @@ class Replica:
 
     _awaited_index: int = 0
 
-    changed_indexes: set[int]
-    """In the meta group, the applied index changes that the catalog's cache has yet to read."""
+    catalogs: AppliedCatalogs
+    """Only the meta group has it."""
 
     mode: Mode
-    """The applied mode. A leader obeys the mode of its evaluation instead."""
+    """The applied mode; in the meta group, the default database's. A leader obeys the mode of its
+    evaluation instead.
+    """
 
     def __init__(
         self,
@@ -183,7 +186,8 @@ class Replica:
 
     def _read_state(self) -> None:
         """Load the mode, the GC threshold and the highest replica id."""
-        self.changed_indexes = set()
+        if self.group == META_GROUP:
+            self.catalogs = AppliedCatalogs(self._engine)
         self._mode_key = mode_key(self.group)
         self.mode = read_mode(self._engine, self.group)
         self.horizon = read_horizon(self._engine, self.group)
@@ -451,9 +455,9 @@ class Replica:
         prefix = keys.table_prefix(self.group, table)
         return self._engine.scan(DATA, prefix, keys.after(prefix))
 
-    def state(self, name: bytes) -> bytes | None:
+    def state(self, name: bytes, database: int = 0) -> bytes | None:
         """The applied value of the state key ``name``."""
-        return self._engine.get(DATA, keys.state(self.group, name))
+        return self._engine.get(DATA, keys.state(self.group, name, database))
 
     def table(self, table: bytes) -> list[tuple[bytes, bytes]]:
         """All applied pairs of a small table without versions, keys without their prefix."""
@@ -529,7 +533,8 @@ class Replica:
                     self._ingest(batch, command.table)
                 self._apply_command(batch, command)
                 if self.group == META_GROUP:
-                    self._note_index_changes(command)
+                    self.catalogs.note(command)
+                    self.mode = self.catalogs.mode(0)
                     self.await_applied()
                 self.applied_timestamp = max(self.applied_timestamp, command.timestamp)
             self._settle_proposal(entry)
@@ -585,12 +590,6 @@ class Replica:
                 self.records[key] = values[at]
         if written[0] == self._mode_key:
             self._enter(batch, decode_mode(values[0]))
-
-    def _note_index_changes(self, command: Command) -> None:
-        prefix = keys.table_prefix(META_GROUP, keys.INDEX)
-        for key in (*command.puts[::2], *command.deletes):
-            if key.startswith(prefix):
-                self.changed_indexes.add(int.from_bytes(key[len(prefix) :], "big"))
 
     def _enter(self, batch: Batch, mode: Mode) -> None:
         if self.mode.name == "restoring":

@@ -12,11 +12,12 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of, title_of
 from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
+from cluster_core.replication.database_rpc import DatabaseRpc
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.methods import TEXT, Codec, Method, RequestT, ResponseT
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.rpc import PeerRpc, Rpc
 from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["Router", "confirm"]
@@ -39,7 +40,9 @@ _LEADER_OF: Final = Method("leader_of", Codec.unsigned(2), TEXT)
 class Router:
     """Tracks each group's leader: from the local replica if there is one, otherwise from hints.
 
-    The owner keeps ``tables`` up to date.
+    The owner keeps ``tables`` up to date. The server's router reaches every group, and its
+    ``partitions`` are those of the default database. Each database has a view of it
+    (:meth:`for_database`).
     """
 
     def __init__(
@@ -49,38 +52,81 @@ class Router:
         tables: dict[GroupId, GroupTable],
         cluster_version: Callable[[], int],
         partitions: Partitions,
+        *,
+        view_of: Router | None = None,
+        database: int = 0,
     ) -> None:
         self.host = host
         self.node_id: Final = host.node_id
-        self.rpc = rpc
+        self.database: Final = database
+        self.rpc: Final[Rpc] = DatabaseRpc(rpc, database) if database else rpc
+        self._endpoint = rpc
+        self._server: Router = view_of or self
+        self._groups = range(1 << 16) if view_of is None else partitions.groups
+        """The groups that may be reached. A closed view has none, since they may be reused."""
         self.tables = tables
         self.partitions: Final = partitions
         scope = host.scope(partitions)
         self.replicas: Final = scope.replicas
         """The local replicas of :attr:`partitions` that may serve requests, in no order."""
+        self._reachable: Final = host.replicas if view_of is None else scope.replicas
         self.holds: Final = scope.holds
         self.cluster_version = cluster_version
         """Returns the newest protocol that every member supports (``common/versions.py``)."""
-        self._hints: dict[GroupId, NodeId] = {}
-        self.claims: dict[GroupId, NodeId] = {}
+        self._hints: dict[GroupId, NodeId] = {} if view_of is None else view_of._hints
+        self.claims: dict[GroupId, NodeId] = {} if view_of is None else view_of.claims
         """The server that last claimed to lead each group. Unlike a hint, a claim survives a failed
         request, since it is announced only once.
         """
         self._electorates: dict[GroupId, tuple[GroupTable, frozenset[NodeId]]] = {}
         """The cached electorate of each group, with the table that it was derived from."""
         self._connecting_until = within(CONNECT_S)
-        rpc.serve(_LEADER_OF, self._serve_leader_of)
+        if view_of is None:
+            rpc.serve(_LEADER_OF, self._serve_leader_of)
+
+    def for_database(self, database: int, partitions: Partitions) -> Router:
+        """A view that shares tables and hints, reaches only ``partitions``, and scopes its RPC."""
+        return Router(
+            self.host,
+            self._endpoint,
+            self.tables,
+            self.cluster_version,
+            partitions,
+            view_of=self._server,
+            database=database,
+        )
+
+    def for_catalog(self) -> Router:
+        """The server's router, which also reaches the meta group."""
+        return self._server
+
+    @property
+    def is_closed(self) -> bool:
+        """True if the server is stopping, or this view's database is gone."""
+        return self.host.is_closed or not self._groups
+
+    def disconnect(self) -> None:
+        """Make this view refuse every group from now on."""
+        if self._groups:
+            self._groups = range(0)
+            self.host.end_scope(self.partitions)
+
+    async def close(self) -> None:
+        """Disconnect this view, and end the requests that peers have sent to it."""
+        self.disconnect()
+        if isinstance(self.rpc, DatabaseRpc):
+            await self.rpc.close()
 
     def leading(self, group: GroupId) -> tuple[Replica, Evaluation]:
         """The local leader of ``group`` and its evaluation, for this turn. Raises NoLeader."""
-        replica = self.host.replicas.get(group)
+        replica = self._reachable.get(group)
         if replica is None or replica.evaluation is None:
             raise NoLeader(f"{self.node_id} does not lead {title_of(group)}")
         return replica, replica.evaluation
 
     def local_replicas(self) -> list[Replica]:
         """This server's replicas of :attr:`partitions`, in the order of their groups."""
-        found = map(self.host.replicas.get, self.partitions.groups)
+        found = map(self.replicas.get, self.partitions.groups)
         return [replica for replica in found if replica is not None]
 
     def led_here(self) -> list[GroupId]:
@@ -90,14 +136,14 @@ class Router:
         ]
 
     def leader(self, group: GroupId) -> NodeId | None:
-        replica = self.host.replicas.get(group)
-        return self._hints.get(group) if replica is None else replica.leader
+        replica = self._reachable.get(group)
+        return self.ready_leader(group) if replica is None else replica.leader
 
     def ready_leader(self, group: GroupId) -> NodeId | None:
         """The leader of ``group``, unless it is unknown or is this server and not yet ready."""
-        replica = self.host.replicas.get(group)
+        replica = self._reachable.get(group)
         if replica is None:
-            return self._hints.get(group)
+            return self._hints.get(group) if group in self._groups else None
         if replica.is_leader:
             return self.node_id if replica.evaluation is not None else None
         return replica.leader
@@ -121,7 +167,8 @@ class Router:
         while True:
             if self.host.is_closed:
                 raise Unavailable(f"{self.node_id} is stopping")
-            replica = self.host.replicas.get(group)
+            if group not in self._groups:
+                raise Unavailable("the database has no such partition, or has been dropped")
             node = self.ready_leader(group)
             if node is not None:
                 return node
@@ -149,7 +196,7 @@ class Router:
         self, groups: Sequence[GroupId], deadline: float
     ) -> dict[GroupId, NodeId | None]:
         """Find the leaders of ``groups`` concurrently; None for any not found by ``deadline``."""
-        if self.host.is_closed:
+        if self.is_closed:
             return dict.fromkeys(groups)
         leaders = {group: self.ready_leader(group) for group in groups}
         if unknown := [group for group, node in leaders.items() if node is None]:
@@ -174,9 +221,9 @@ class Router:
 
     def learn_led(self, node: NodeId, groups: list[GroupId]) -> None:
         """Record that ``node`` leads exactly ``groups``."""
-        self._hints = {group: other for group, other in self._hints.items() if other != node}
+        _remove(self._hints, node)
         self._hints.update(dict.fromkeys(groups, node))
-        self.claims = {group: other for group, other in self.claims.items() if other != node}
+        _remove(self.claims, node)
         self.claims.update(dict.fromkeys(groups, node))
 
     def learn_led_partitions(self, node: NodeId, groups: list[GroupId]) -> None:
@@ -195,25 +242,26 @@ class Router:
         """
         meta = self.host.replicas.get(META_GROUP)
         bounds: Iterable[Timestamp] = chain.from_iterable(map(_KEPT_SINCE, self.replicas.values()))
-        return max([0 if meta is None else meta.kept_since, *bounds])
+        return max([0 if meta is None else meta.catalogs.mode(self.database).begins, *bounds])
 
     def may_try_again(self, deadline: float) -> bool:
         """True if there is time for another attempt and this server is not stopping."""
         soon = asyncio.get_running_loop().time() + RETRY_DELAY_S
-        return soon < deadline and not self.host.is_closed
+        return soon < deadline and not self.is_closed
 
     def require_quorum(self, group: GroupId | None = None) -> None:
         """Raise CutOff if this server is cut off, so that a request need not wait.
 
         It then reaches neither a majority of the members nor a quorum of ``group``, or of every
-        group. The partition table alone could be stale.
+        group of the database. The partition table alone could be stale.
         """
         reached = self.rpc.peers | {self.node_id}
         members = self.tables[META_GROUP].nodes
         count = len(reached.intersection(members))
-        if 2 * count > len(members) or within(0) < self._connecting_until:
+        if 2 * count > len(members) or within(0) < self._server._connecting_until:
             return
-        for table in self.tables.values() if group is None else [self.tables[group]]:
+        groups = [META_GROUP, *self.partitions.groups] if group is None else [group]
+        for table in filter(None, map(self.tables.get, groups)):
             if table.settled and 2 * len(reached.intersection(table.voter_nodes)) <= len(
                 table.voters
             ):
@@ -229,7 +277,7 @@ class Router:
     def on_peer_down(self, peer: NodeId) -> None:
         """Drop the hints that name ``peer``."""
         self._connecting_until = within(RECONNECT_S)
-        self._hints = {group: node for group, node in self._hints.items() if node != peer}
+        _remove(self._hints, peer)
 
     async def _ask_for_leader(self, group: GroupId, deadline: float) -> None:
         table = self.tables.get(group)
@@ -239,7 +287,9 @@ class Router:
             if node == self.node_id:
                 continue
             try:
-                leader = await self.rpc.call(node, _LEADER_OF, group, min(within(1.0), deadline))
+                leader = await self._endpoint.call(
+                    node, _LEADER_OF, group, min(within(1.0), deadline)
+                )
             except (RetryError, OutcomeUnknown):
                 continue
             if leader:
@@ -288,6 +338,12 @@ class Router:
             except OutcomeUnknown:
                 self.forget(group)
                 raise
+
+
+def _remove(leaders: dict[GroupId, NodeId], node: NodeId) -> None:
+    """Remove the entries that name ``node``, in place, because the views share the mapping."""
+    for group in [group for group, leader in leaders.items() if leader == node]:
+        del leaders[group]
 
 
 class confirm:  # noqa: N801

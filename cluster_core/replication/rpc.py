@@ -9,6 +9,8 @@ Methods are declared in ``methods.py``, served with :meth:`PeerRpc.serve` and ca
 :meth:`PeerRpc.call`. These rest on ``handle`` and ``request``, which carry bytes. Hot paths, and
 methods that encode their bodies piecemeal, use those directly.
 
+A database other than the default has its own names for all methods (``database_rpc.py``).
+
 Only *timeless* requests and their responses carry no clock. They detect clock skew and failures, so
 they must get through even when a clock is wrong.
 """
@@ -17,8 +19,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import msgspec
 
@@ -39,7 +42,7 @@ from cluster_core.errors import (
 from cluster_core.raft.messages import Message
 from cluster_core.replication.methods import Method, RequestT, ResponseT
 
-__all__ = ["InlineHandler", "PeerRpc", "RequestHandler", "decoded", "read_answer"]
+__all__ = ["InlineHandler", "PeerRpc", "RequestHandler", "Rpc", "decoded", "read_answer"]
 
 log = logging.getLogger("kotoba.rpc")
 
@@ -118,41 +121,11 @@ class FrameSender(Protocol):
     def send(self, peer: NodeId, frame: bytes) -> None: ...
 
 
-class PeerRpc:
-    """This server's RPC endpoint.
+class Rpc(ABC):
+    """Requests between servers. :class:`PeerRpc` documents the abstract methods."""
 
-    ``on_messages(peer, messages)`` receives the Raft messages. A request goes to the handler
-    registered for its method, and the handler's error is returned to the caller. A request whose
-    peer is lost or whose response is late fails with OutcomeUnknown, since it may have been
-    executed. Request ids start above ``first_request``, because responses to earlier ones may still
-    arrive.
-    """
-
-    def __init__(
-        self,
-        node_id: NodeId,
-        clock: HybridClock,
-        transport: FrameSender,
-        on_messages: Callable[[NodeId, list[Message]], None],
-        first_request: int = 0,
-    ) -> None:
-        self.node_id = node_id
-        self._clock = clock
-        self._transport = transport
-        self._on_messages = on_messages
-        self._handlers: dict[str, RequestHandler] = {}
-        self._cancellable: set[str] = set()
-        self._timeless: set[str] = set()
-        self._serving: dict[tuple[NodeId, int], asyncio.Task[None]] = {}
-        """The cancellable requests that are being served."""
-        self._prompt: dict[str, InlineHandler] = {}
-        self.last_request = first_request
-        self._pending: dict[int, tuple[NodeId, asyncio.Future[bytes], float]] = {}
-        self._alarm = Alarm(self._expire)
-        self._tasks: set[asyncio.Task[None]] = set()
-        self.peers: frozenset[NodeId] = frozenset()
-        """The connected servers."""
-        self._is_traced: Final = is_traced()
+    node_id: NodeId
+    _handlers: dict[str, RequestHandler]
 
     def serve(
         self,
@@ -208,6 +181,100 @@ class PeerRpc:
         """Call ``method`` on ``peer`` without a response. The request may be lost."""
         self.tell(peer, method.name, method.request.encode(request))
 
+    if TYPE_CHECKING:  # plain attributes of PeerRpc
+
+        @property
+        def peers(self) -> frozenset[NodeId]: ...
+
+        @property
+        def last_request(self) -> int: ...
+
+    @abstractmethod
+    def handle(
+        self,
+        method: str,
+        handler: RequestHandler,
+        *,
+        cancellable: bool = False,
+        timeless: bool = False,
+    ) -> None: ...
+
+    @abstractmethod
+    def handle_at_once(
+        self, method: str, handler: InlineHandler, *, timeless: bool = False
+    ) -> None: ...
+
+    @abstractmethod
+    async def request(
+        self, peer: NodeId, method: str, body: bytes, *, deadline: float
+    ) -> bytes: ...
+
+    @abstractmethod
+    def ask(
+        self, peer: NodeId, method: str, body: bytes, *, deadline: float
+    ) -> asyncio.Future[bytes]: ...
+
+    @abstractmethod
+    def tell(self, peer: NodeId, method: str, body: bytes) -> None: ...
+
+    @abstractmethod
+    def new_id(self) -> int: ...
+
+    @abstractmethod
+    def expect(self, peer: NodeId, *, deadline: float) -> tuple[int, asyncio.Future[bytes]]: ...
+
+    @abstractmethod
+    def forget(self, request_id: int) -> None: ...
+
+    @abstractmethod
+    def reply(
+        self, peer: NodeId, request_id: int, body: bytes, *, timeless: bool = False
+    ) -> None: ...
+
+    @abstractmethod
+    def reply_error(self, peer: NodeId, request_id: int, error: KotobaError) -> None: ...
+
+
+class PeerRpc(Rpc):
+    """This server's RPC endpoint.
+
+    ``on_messages(peer, messages)`` receives the Raft messages. A request goes to the handler
+    registered for its method, and the handler's error is returned to the caller. A request whose
+    peer is lost or whose response is late fails with OutcomeUnknown, since it may have been
+    executed. Request ids start above ``first_request``, because responses to earlier ones may still
+    arrive.
+    """
+
+    peers: frozenset[NodeId] = frozenset()
+    """The connected servers."""
+    last_request: int = 0
+
+    def __init__(
+        self,
+        node_id: NodeId,
+        clock: HybridClock,
+        transport: FrameSender,
+        on_messages: Callable[[NodeId, list[Message]], None],
+        first_request: int = 0,
+    ) -> None:
+        self.node_id = node_id
+        self._clock = clock
+        self._transport = transport
+        self._on_messages = on_messages
+        self._handlers: dict[str, RequestHandler] = {}
+        self._cancellable: set[str] = set()
+        self._timeless: set[str] = set()
+        self._serving: dict[tuple[NodeId, int], asyncio.Task[None]] = {}
+        """The cancellable requests that are being served."""
+        self._prompt: dict[str, InlineHandler] = {}
+        self.last_request = first_request
+        self._pending: dict[int, tuple[NodeId, asyncio.Future[bytes], float]] = {}
+        self._alarm = Alarm(self._expire)
+        self._tasks: set[asyncio.Task[None]] = set()
+        self.on_unhandled: Callable[[str], None] = lambda _method: None
+        """Gets the method of a request without a handler. It may register one, or raise."""
+        self._is_traced: Final = is_traced()
+
     def handle(
         self,
         method: str,
@@ -232,6 +299,18 @@ class PeerRpc:
         self._prompt[method] = handler
         if timeless:
             self._timeless.add(method)
+
+    def unregister(self, method: str) -> None:
+        """Remove the handler of ``method``."""
+        self._handlers.pop(method, None)
+        self._prompt.pop(method, None)
+        self._cancellable.discard(method)
+        self._timeless.discard(method)
+
+    def new_id(self) -> int:
+        """Allocate a request id. None is used twice, even after a restart."""
+        self.last_request += 1
+        return self.last_request
 
     def send_messages(self, peer: NodeId, messages: list[Message]) -> None:
         frame = _encode((RAFT, 0, self._clock.latest, messages))
@@ -402,6 +481,12 @@ class PeerRpc:
             pending[1].set_exception(OutcomeUnknown(f"the response of {peer} cannot be read"))
 
     def _start(self, peer: NodeId, request_id: int, request: Request) -> None:
+        if request.method not in self._handlers and request.method not in self._prompt:
+            try:
+                self.on_unhandled(request.method)
+            except Exception as error:
+                self._fail(peer, request_id, request.method, error)
+                return
         prompt = self._prompt.get(request.method)
         if prompt is not None:
             try:
@@ -434,6 +519,7 @@ class PeerRpc:
     async def _answer(self, peer: NodeId, request: Request) -> bytes:
         handler = self._handlers.get(request.method)
         if handler is None:
+            self.on_unhandled(request.method)  # it may have been unregistered in this turn
             raise InternalError(f"{self.node_id} knows no request {request.method!r}")
         return await handler(peer, request.body)
 

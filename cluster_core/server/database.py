@@ -111,13 +111,14 @@ class Shared(Protocol):
 class Database:
     """The transactions, indexes, reads, writes, caches, feed and restores of one database."""
 
-    def __init__(self, server: Shared, router: Router, meta: MetaGroup) -> None:
+    def __init__(self, server: Shared, router: Router) -> None:
         self._server = server
         self.engine, self.clock, self.config = server.engine, server.clock, server.config
+        self.id = router.database
         self.router = router
         self.partitions = router.partitions
-        self.meta = meta
-        self.mode = meta.mode
+        self.meta = MetaGroup(router, self.clock, self.config)
+        self.mode = self.meta.mode
         self.leaders = ConfirmedLeaders(router, server.replica_tables)
 
         transactions, delivery = self._wire_transactions()

@@ -244,7 +244,7 @@ class Subsystems(ABC):
     def _wire_catalog(self, raise_format: Callable[[int], None]) -> MetaGroup:
         """Create the meta group and its tables of credentials, members and placements."""
         clock, config = self.clock, self.config
-        meta = MetaGroup(self.router, clock, config)
+        meta = self.meta = MetaGroup(self.router, clock, config)
         self.divergences = Divergences(meta, self.router.cluster_version)
         initial = self.initial_cluster
         self.credentials = CredentialTable(
@@ -327,7 +327,7 @@ class Subsystems(ABC):
         """Open the default database, whose reads the approval of store repairs depends on."""
         self.column_metrics = ColumnCacheMetrics()
         self.search_metrics = SearchMetrics()
-        self.default = Database(self, self.router, meta)
+        self.default = Database(self, self.router.for_database(0, self.router.partitions))
         self.replacements = Replacements(
             meta,
             self.members,

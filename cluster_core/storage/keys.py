@@ -29,6 +29,8 @@ INTENT    transaction id                         intent
 RECORD    transaction id                         transaction record
 REFUSAL   transaction id                         begin timestamp
 STATE     name                                   applied index and the like
+CATALOG   database · table · key                 in the meta group: the INDEX and STATE tables of
+                                                 a database other than the default
 ========  =====================================  ==========================================
 
 An entity's id is the first 8 bytes of its digest; the full digest can be derived from the record.
@@ -78,6 +80,7 @@ RECORD: Final = b"T"
 REFUSAL: Final = b"R"
 PLACEMENT: Final = b"A"
 STATE: Final = b"S"
+CATALOG: Final = b"F"
 
 _KINDS: Final = (b"\0", b"\1", b"\2")
 
@@ -228,8 +231,20 @@ def unique(group: GroupId, key: bytes) -> bytes:
     return _GROUP(group) + UNIQUE + key
 
 
-def index_definition(group: GroupId, index: int) -> bytes:
-    return _GROUP(group) + INDEX + _U32(index)
+def index_definition(group: GroupId, index: int, database: int = 0) -> bytes:
+    return (catalog_prefix(group, database) if database else _GROUP(group)) + INDEX + _U32(index)
+
+
+def catalog_prefix(group: GroupId, database: int) -> bytes:
+    """What precedes the table in the INDEX and STATE keys that ``group`` has for ``database``."""
+    return _GROUP(group) + CATALOG + _U32(database) if database else _GROUP(group)
+
+
+def split_catalog(key: bytes) -> tuple[int, bytes]:
+    """The database of a key of the meta group, and the key from its table on."""
+    if key[GROUP_BYTES:TABLE_PREFIX_BYTES] != CATALOG:
+        return 0, key[GROUP_BYTES:]
+    return int.from_bytes(key[3:7], "big"), key[7:]
 
 
 def version(group: GroupId, digest: Digest) -> bytes:
@@ -269,8 +284,8 @@ def refusal(group: GroupId, transaction: bytes) -> bytes:
     return _GROUP(group) + REFUSAL + transaction
 
 
-def state(group: GroupId, name: bytes) -> bytes:
-    return _GROUP(group) + STATE + name
+def state(group: GroupId, name: bytes, database: int = 0) -> bytes:
+    return catalog_prefix(group, database) + STATE + name
 
 
 def versioned(user_key: bytes, timestamp: Timestamp) -> bytes:

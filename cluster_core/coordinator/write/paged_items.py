@@ -20,7 +20,7 @@ from cluster_core.errors import NoLeader, OutcomeUnknown
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.values import encode_message, message_decoder
-from cluster_core.replication.rpc import PeerRpc, decoded
+from cluster_core.replication.rpc import Rpc, decoded
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["PagedItems"]
@@ -37,7 +37,7 @@ _decode_offer = message_decoder(int)
 class PagedItems:
     """Offers the sets of this server's large transactions, and fetches those of others."""
 
-    def __init__(self, rpc: PeerRpc) -> None:
+    def __init__(self, rpc: Rpc) -> None:
         self._rpc = rpc
         self._offers: dict[int, Iterator[_Placed]] = {}
         rpc.handle("transact.page", self._serve_page)
@@ -48,8 +48,7 @@ class PagedItems:
         if not item.segmented:
             yield item, 0
             return
-        self._rpc.last_request += 1  # request ids are not reused, even after a restart
-        offer = self._rpc.last_request
+        offer = self._rpc.new_id()
         self._offers[offer] = chain(item.read_set, item.write_sets)
         try:
             yield replace(item, read_set=[], write_sets=[]), offer

@@ -41,7 +41,6 @@ from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.job import (
     JOB,
-    JOB_KEY,
     IngestJob,
     Tally,
     decode_job,
@@ -135,7 +134,7 @@ class IngestDriver:
         """Return the latest job that this server has applied."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._seen[0]:
-            value, (index, before) = replica.state(JOB), self._seen
+            value, (index, before) = self._meta.state(JOB), self._seen
             job = None if value is None else decode_job(value)
             self._seen = (replica.applied, job)
             if job is not None and index >= 0 and (before is None or before.state != job.state):
@@ -152,7 +151,7 @@ class IngestDriver:
             if job is None or job.is_over or replica is None or replica.evaluation is None:
                 continue
             try:
-                await self._step(job, replica.mode)
+                await self._step(job, self._meta.mode())
             except KotobaError as error:
                 if stuck[0] != self.applied():
                     stuck = (self.applied(), now())
@@ -199,12 +198,12 @@ class IngestDriver:
         change.
         """
         replica, evaluation = self._meta.leading()
-        newest = evaluation.plain(JOB_KEY)
+        newest = evaluation.plain(evaluation.state_key(JOB))
         if newest is None or decode_job(newest) != job:
             raise Conflict("the restore has changed meanwhile")
         draft = self._meta.draft(replica)
         job = decide(job, evaluation, draft)
-        draft.put(JOB_KEY, encode_job(job))
+        draft.put(evaluation.state_key(JOB), encode_job(job))
         await self._meta.propose(replica, draft)
         self.applied()
         return job

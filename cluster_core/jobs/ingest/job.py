@@ -20,16 +20,14 @@ import msgspec
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import RestoreState, RestoreStatus
-from cluster_core.common.types import META_GROUP, Digest, Timestamp
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.archive.rows import added
-from cluster_core.storage import keys
 
-__all__ = ["JOB", "JOB_KEY", "IngestJob", "Tally", "decode_job", "encode_job", "sum_bytes"]
+__all__ = ["JOB", "IngestJob", "Tally", "decode_job", "encode_job", "sum_bytes"]
 
 JOB: Final = b"restore"
-"""The name of the state key that holds the latest job."""
-JOB_KEY: Final = keys.state(META_GROUP, JOB)
+"""The name of the state key that holds a database's latest job."""
 
 _BALANCE: Final = 1 << 62
 

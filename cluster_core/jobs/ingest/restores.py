@@ -41,7 +41,7 @@ from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.targets import Targets, canonical
 from cluster_core.jobs.ingest.driver import IngestDriver, chain_in, give_up
-from cluster_core.jobs.ingest.job import JOB_KEY, IngestJob, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.job import JOB, IngestJob, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
@@ -266,13 +266,13 @@ class Restores:
         if job == before:
             await confirm(replica)
         else:
-            draft.put(JOB_KEY, encode_job(job))
+            draft.put(evaluation.state_key(JOB), encode_job(job))
             await self._meta.propose(replica, draft)
         return job
 
 
 def newest_job(evaluation: Evaluation) -> IngestJob | None:
-    value = evaluation.plain(JOB_KEY)
+    value = evaluation.plain(evaluation.state_key(JOB))
     return None if value is None else decode_job(value)
 
 

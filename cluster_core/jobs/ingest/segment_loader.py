@@ -43,7 +43,7 @@ from cluster_core.jobs.ingest.job import IngestJob, Tally, sum_bytes
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, IngestPartitions, pieces_of
 from cluster_core.replication.methods import Method
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.rpc import Rpc
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
     decode_idempotency_record,
@@ -120,7 +120,7 @@ class SegmentLoader:
     """Loads segments locally, and distributes those of a backup among the servers."""
 
     def __init__(
-        self, ingest: IngestPartitions, rpc: PeerRpc, targets: Targets, config: ClusterConfig
+        self, ingest: IngestPartitions, rpc: Rpc, targets: Targets, config: ClusterConfig
     ) -> None:
         self._ingest = ingest
         self._rpc = rpc

@@ -17,7 +17,7 @@ from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.errors import BackupDamaged, Conflict, Unavailable
 from cluster_core.jobs.archive.rows import sum_of
 from cluster_core.jobs.archive.segments import decode_page
-from cluster_core.jobs.ingest.job import JOB, JOB_KEY, IngestJob, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.job import JOB, IngestJob, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.partitions import all_of
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.standby.protocol import PrimaryLink
@@ -55,7 +55,7 @@ class InitialCopy:
 
     async def step(self, standby_state: StandbyState) -> None:
         """Run one step on the meta leader."""
-        value = self._meta.leading()[0].state(JOB)
+        value = self._meta.leading()[0].state(JOB, self._meta.database)
         assert value is not None
         job: IngestJob = decode_job(value)
         if job.state == "done":
@@ -112,9 +112,9 @@ class InitialCopy:
         def noted(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
-            if evaluation.plain(JOB_KEY) != encode_job(seen):
+            if evaluation.plain(evaluation.state_key(JOB)) != encode_job(seen):
                 raise Conflict("the initial copy has changed meanwhile")
-            draft.put(JOB_KEY, encode_job(job))
+            draft.put(evaluation.state_key(JOB), encode_job(job))
             return replace(standby_state, copy=copy, problem="")
 
         await self._standby_states.go_on(standby_state, noted)

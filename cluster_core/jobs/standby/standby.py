@@ -24,7 +24,7 @@ from cluster_core.common.status import STANDBY_PIN_PREFIX, FollowState, FollowSt
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound
 from cluster_core.jobs.backup.backups import Backups
-from cluster_core.jobs.ingest.job import JOB_KEY, IngestJob, encode_job
+from cluster_core.jobs.ingest.job import JOB, IngestJob, encode_job
 from cluster_core.jobs.ingest.restores import Restores, begun, given_up, newest_job
 from cluster_core.jobs.standby.changes import Changes
 from cluster_core.jobs.standby.driver import StandbyDriver
@@ -212,7 +212,8 @@ class Standby:
                 return standby_state
             _require_free(standby_state)
             job = IngestJob(0, initial=f"a copy of {request.address}", source=request.address)
-            draft.put(JOB_KEY, encode_job(begun(job, newest_job(evaluation), evaluation, draft)))
+            job = begun(job, newest_job(evaluation), evaluation, draft)
+            draft.put(evaluation.state_key(JOB), encode_job(job))
             credentials = Credentials(tuple(request.api_keys), request.accounts)
             self._credentials.borrow(draft, evaluation, credentials)
             return StandbyState("copying", request.other, request.address)
@@ -287,7 +288,7 @@ def _stopped(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) 
         case "copying":
             job = newest_job(evaluation)
             assert job is not None
-            draft.put(JOB_KEY, encode_job(given_up(job, evaluation, draft)))
+            draft.put(evaluation.state_key(JOB), encode_job(given_up(job, evaluation, draft)))
             return standby_state
         case "following" if not standby_state.is_whole:
             return _emptied(standby_state, evaluation, draft)

@@ -174,7 +174,7 @@ async def test_the_number_of_indexes_is_bounded() -> None:
 async def test_an_unfinished_upgrade_keeps_the_old_limit_and_backfill(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: 7)
+    monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: 7)
     monkeypatch.delattr(KeyClaims, "_send")
     await execute(cluster, [CreateNode(("A",), {"p0": at}) for at in range(20)])
     for at in range(64):

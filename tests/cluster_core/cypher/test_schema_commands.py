@@ -207,7 +207,7 @@ async def test_the_index_api_means_the_range_index_of_either_entity_type(empty):
 
 
 async def test_new_kinds_wait_for_the_cluster_version(empty, monkeypatch):
-    monkeypatch.setattr(empty.node.router, "cluster_version", lambda: 7)
+    monkeypatch.setattr(empty.node.default.router, "cluster_version", lambda: 7)
     for statement in (SCHEMA[1], *SCHEMA[4:8]):
         with pytest.raises(InvalidRequest, match="needs cluster version 8"):
             await rows_of(empty, statement)

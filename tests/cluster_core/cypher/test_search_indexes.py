@@ -120,7 +120,7 @@ async def test_bad_input_is_explained(server, statement, message):
 
 
 async def test_search_indexes_wait_for_the_cluster_version(server, monkeypatch):
-    monkeypatch.setattr(server.node.router, "cluster_version", lambda: 7)
+    monkeypatch.setattr(server.node.default.router, "cluster_version", lambda: 7)
     for command in SCHEMA:
         with pytest.raises(InvalidRequest, match="full-text index needs cluster version 8"):
             await rows_of(server, command)

@@ -96,7 +96,7 @@ def test_no_round_is_delegated_below_its_cluster_version(sent: Sent) -> None:
     async def scenario(world: World) -> None:
         await at_home(world)
         for node in world.nodes:
-            node.cluster.node.router.cluster_version = lambda: DELEGATED_SNAPSHOTS - 1
+            node.cluster.node.default.router.cluster_version = lambda: DELEGATED_SNAPSHOTS - 1
         await read_everywhere(world, reads=10)
         assert {method for _, method, _ in sent} <= {"snapshot", "release"}
 

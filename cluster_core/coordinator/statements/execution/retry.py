@@ -92,7 +92,7 @@ async def prepare_statement(
 ) -> Statement:
     """Parse and bind ``text``. Errors carry their position in it."""
     try:
-        program = await prepare(text, context.limits)
+        program = await prepare(text, context.limits, context.router.database)
     except CypherError as error:
         raise error.locate(text) from None
     now_ms = wall_of(context.clock.beyond(margin=0, lead=0))

@@ -182,7 +182,7 @@ async def test_statements_move_the_keys_of_relationships(cluster, count):
 
 
 async def test_the_constraints_need_cluster_version_8(cluster, monkeypatch):
-    monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: 7)
+    monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: 7)
     for statement in (NAMED, VOYAGE):
         await refused(cluster, statement, "needs cluster version 8", InvalidRequest)
 

@@ -123,7 +123,7 @@ async def test_unrelated_writes_do_not_outdate_a_large_read_set(monkeypatch):
 async def test_older_servers_get_no_large_transaction(monkeypatch):
     monkeypatch.setattr(cid_assignment, "OPERATIONS_MAX", 70)
     async with started() as cluster:
-        monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: 7)
+        monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: 7)
         monkeypatch.setattr(cluster.node.default.executor._transactions, "_segmented", None)
         await cluster.execute_cypher(STAR)
         with pytest.raises(TooLarge, match=r"IN TRANSACTIONS.*cluster version 8"):

@@ -169,7 +169,7 @@ async def test_only_operations_need_the_records_of_deleted_edges(
         await cluster.execute_cypher("CREATE INDEX FOR ()-[t:T]-() ON (t.v)")
         await cluster.execute_cypher("CALL db.awaitIndexes()")
         await cluster.execute_cypher(LINKED, {"count": count})
-        monkeypatch.setattr(cluster.node.router, "cluster_version", lambda: version)
+        monkeypatch.setattr(cluster.node.default.router, "cluster_version", lambda: version)
         deletion = "UNWIND range(1, $count) AS n MATCH (:A {n: n})-[t]->() DELETE t"
         result = await cluster.execute_cypher(deletion, {"count": count})
         assert (result.effects.relationships_deleted, len(loaded_edges)) == (count, loads)
