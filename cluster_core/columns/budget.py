@@ -1,7 +1,8 @@
 """Budget of the column cache: keeps what its generations have in memory within the limit.
 
-The cache uses only memory that the server's budget has free, and at most its own limit. Two things
-may exceed that limit, though never the server's budget: what running statements hold, and a build.
+The cache uses only memory that the server's budget has free, and the caches of all databases
+together at most their limit (``pool.py``). Two things may exceed that limit, though never the
+server's budget: what running statements hold, and a build.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from weakref import WeakSet
 
 from cluster_core.columns.data_file import NoRoom
 from cluster_core.columns.generation import Generation
+from cluster_core.columns.pool import CachePool
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.errors import Overloaded
@@ -36,6 +38,7 @@ class CacheBudget:
         disk_reserve_bytes: int,
         metrics: ColumnCacheMetrics,
         give_up: Callable[[int], None],
+        pool: CachePool,
     ) -> None:
         self.bytes_max = bytes_max
         self.disk_reserve_bytes: Final = disk_reserve_bytes
@@ -43,6 +46,8 @@ class CacheBudget:
         self.others: Final[WeakSet[Generation]] = WeakSet()
         """Generations that are replaced or not yet in use. They count while they have readers."""
         self.build_bytes = 0
+        self.cached_bytes = 0
+        self.pool: Final = pool
         self._memory = memory
         self._metrics = metrics
         self._give_up = give_up
@@ -50,7 +55,6 @@ class CacheBudget:
         self._is_unsettled = False
         self._repeated_bytes = 0
         self._window_ends = 0.0
-        self._shortage_ends = 0.0
 
     @property
     def size_bytes(self) -> int:
@@ -58,9 +62,24 @@ class CacheBudget:
 
     def trim(self, more_bytes: int = 0) -> None:
         """Evict until ``more_bytes`` fit, as far as possible."""
-        room = min(self.bytes_max, self._reservation.room_bytes - self.build_bytes)
+        if self.pool.size_bytes > self.cached_bytes:
+            wanted = more_bytes + sum(generation.size_bytes for generation in self._generations())
+            self.pool.reclaim(wanted - self._room_bytes(), self)
+        room = self._room_bytes()
         self._trim_to(room - more_bytes)
-        self._is_unsettled = more_bytes > 0 or self._metrics.size_bytes > room
+        self._is_unsettled = more_bytes > 0 or self.cached_bytes > room
+
+    def _room_bytes(self) -> int:
+        """Negative if a build or other caches exceed a limit."""
+        others = self.pool.size_bytes - self.cached_bytes
+        return min(self.bytes_max - others, self._reservation.room_bytes - self.build_bytes)
+
+    def give_way(self, size_bytes: int) -> None:
+        """Free memory for another database's cache. That ends no build."""
+        if self.build_bytes:
+            self._trim_to(self.cached_bytes - size_bytes)
+        else:
+            self._shrink(max(0, self.cached_bytes - size_bytes))
 
     def settle(self) -> None:
         if self._is_unsettled:
@@ -86,14 +105,17 @@ class CacheBudget:
                 self.report_shortage()
             raise NoRoom("this server has no memory left for the column cache; try again")
 
-    def _trim_to(self, size_bytes: int) -> None:
+    def _generations(self) -> list[Generation]:
         generations = self._with_readers() if self.others else []
-        generations += [] if self.current is None else [self.current]
-        size = 0
+        return generations if self.current is None else [*generations, self.current]
+
+    def _trim_to(self, size_bytes: int) -> None:
+        generations, size = self._generations(), 0
         for done, generation in enumerate(generations, 1):
             later = sum(map(attrgetter("size_bytes"), generations[done:]))
             size += generation.shrink(size_bytes - size - later)
-        self._metrics.size_bytes = size
+        self.pool.size_bytes += size - self.cached_bytes
+        self.cached_bytes, self._metrics.size_bytes = size, self.pool.size_bytes
         self._reservation.record(size + self.build_bytes)
 
     def _with_readers(self) -> list[Generation]:
@@ -123,8 +145,8 @@ class CacheBudget:
 
     def report_shortage(self, *, of_disk: bool = False) -> None:
         self._metrics.is_too_large, self._metrics.lacks_disk = True, of_disk
-        self._shortage_ends = asyncio.get_running_loop().time() + SHORTAGE_S
+        self.pool.shortage_ends = asyncio.get_running_loop().time() + SHORTAGE_S
 
     def expire_shortage(self) -> None:
-        if asyncio.get_running_loop().time() >= self._shortage_ends:
+        if asyncio.get_running_loop().time() >= self.pool.shortage_ends:
             self._metrics.is_too_large = False

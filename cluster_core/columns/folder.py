@@ -2,7 +2,7 @@
 
 A folder has data files, and one manifest that is replaced as a whole. Its plain methods and those
 of its files block, and raise OSError. :meth:`Folder.reading` and :meth:`Folder.writing` run them
-off the event loop.
+off the event loop. Each database other than the default has a subfolder, and shares the threads.
 """
 
 from __future__ import annotations
@@ -16,9 +16,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from copy import copy
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
+from cluster_core.storage.database_folders import database_folder, databases_in
 from cluster_core.storage.reserve import free_bytes
 from cluster_core.storage.sidecar import read_sidecar, write_sidecar
 
@@ -49,6 +51,14 @@ class File(Protocol):
 
 
 class Folder(ABC):
+    @abstractmethod
+    def for_database(self, database: int) -> Folder:
+        """Return the folder of a database, which for the default is this one. It does not block."""
+
+    @abstractmethod
+    def databases(self) -> list[int]:
+        """Return the databases that may have files in a subfolder."""
+
     @abstractmethod
     async def reading(self, work: Callable[[], T]) -> T: ...
 
@@ -134,6 +144,15 @@ class DiskFolder(Folder):
         self._path = path
         self._readers = ThreadPoolExecutor(_READERS, "column reads")
         self._writer = ThreadPoolExecutor(1, "column writes")
+        self._root = path
+
+    def for_database(self, database: int) -> Folder:
+        folder = copy(self)
+        folder._path = database_folder(self._root, database)
+        return folder if database else self
+
+    def databases(self) -> list[int]:
+        return databases_in(self._root)
 
     async def reading(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._readers, work)
@@ -142,6 +161,7 @@ class DiskFolder(Folder):
         return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._writer, work))
 
     def create(self, name: str) -> File:
+        self._root.mkdir(0o700, exist_ok=True)
         self._path.mkdir(0o700, exist_ok=True)
         self.remove(name)
         return _DiskFile(self._path / name, os.O_CREAT | os.O_EXCL)
@@ -172,12 +192,14 @@ class DiskFolder(Folder):
                 if name not in but:
                     self.remove(name)
             self._path.rmdir()
+            if self._path != self._root:
+                self._root.rmdir()
 
     def free_bytes(self) -> int:
         try:
-            return free_bytes(str(self._path))  # it may be a file system of its own
+            return free_bytes(str(self._root))  # it may be a file system of its own
         except FileNotFoundError:
-            return free_bytes(str(self._path.parent))
+            return free_bytes(str(self._root.parent))
 
     async def close(self) -> None:
         await self.writing(lambda: None)
@@ -208,6 +230,14 @@ class MemoryFolder(Folder):
         self.files: dict[str, MemoryFile] = {}
         self.published: bytes | None = None
         self.capacity_bytes = 1 << 62
+        self._subfolders: dict[int, MemoryFolder] = {}
+
+    def for_database(self, database: int) -> MemoryFolder:
+        return self._subfolders.setdefault(database, MemoryFolder()) if database else self
+
+    def databases(self) -> list[int]:
+        used = self._subfolders.items()
+        return sorted(database for database, folder in used if folder.files or folder.published)
 
     async def reading(self, work: Callable[[], T]) -> T:
         return work()

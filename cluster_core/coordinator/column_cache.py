@@ -36,6 +36,7 @@ from cluster_core.columns.budget import CacheBudget
 from cluster_core.columns.builder import Builder
 from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
 from cluster_core.columns.generation import Generation, Version, WantedIndex
+from cluster_core.columns.pool import CachePool
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.columns.view import GraphView
@@ -75,6 +76,9 @@ SAVE_S: Final = 60.0
 """The cache is advanced and saved this often, so that its watermark stays in the change log."""
 SAVE_DERIVED_S: Final = 5.0
 """It is saved this often while its file grows."""
+RARE_LOOK_S: Final = 5.0
+IDLE_S: Final = 60.0
+"""A cache that has not been read for this long is idle."""
 TAIL_SHARE: Final = 2
 TAIL_BYTES_MIN: Final = 4 << 20
 """The tail may take the budget divided by the share, or at least this. It is compacted at half."""
@@ -129,7 +133,7 @@ class _Current:
 
 
 class ColumnCache:
-    """The column cache of one server."""
+    """The column cache of one database on one server."""
 
     def __init__(
         self,
@@ -142,6 +146,7 @@ class ColumnCache:
         bytes_max: int,
         memory: MemoryBudget,
         disk_reserve_bytes: int,
+        pool: CachePool,
     ) -> None:
         self._source = source
         self._queries = queries
@@ -152,7 +157,8 @@ class ColumnCache:
         """The quarantine changes that had happened before the saved generation was built."""
         self._metrics = metrics
         reserved = DISK_RESERVES * disk_reserve_bytes
-        self._budget = CacheBudget(memory, bytes_max, reserved, metrics, self._give_up)
+        self._budget = CacheBudget(memory, bytes_max, reserved, metrics, self._give_up, pool)
+        self._read_at = 0.0
         self._current: _Current | None = None
         self._building: asyncio.Task[None] | None = None
         self._build_began = 0.0
@@ -179,6 +185,11 @@ class ColumnCache:
         return None if self._current is None else self._current.generation
 
     @property
+    def is_in_use(self) -> bool:
+        """True while it holds or builds a generation, and so needs upkeep."""
+        return bool(self._current or self._building or self._budget.cached_bytes)
+
+    @property
     def advancing_s(self) -> float:
         """The age of the running advance, or 0."""
         now = asyncio.get_running_loop().time()
@@ -198,9 +209,11 @@ class ColumnCache:
         self._budget.others.clear()
         self._budget.build_bytes, self._budget.current, self._current = 0, None, None
         self._budget.trim()
+        self._budget.pool.remove(self._budget)
 
     async def at(self, point: ReadPoint, patience_s: float) -> Generation | None:
         """Return a generation that serves ``point``, or None if there is none in time."""
+        self._note_read()
         generation = None if point.skip_intents else await self._reach(point, patience_s)
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
@@ -216,9 +229,14 @@ class ColumnCache:
         current = None if point.skip_intents else self._valid()
         if current is None or not self._has_history(current.generation, point):
             return None
+        self._note_read()
         if current.generation.wanted:
             self._start_deriving(current.generation)
         return current.generation
+
+    def _note_read(self) -> None:
+        self._read_at = asyncio.get_running_loop().time()
+        self._budget.pool.touch(self._budget)
 
     def is_complete(self, partition: Partition, point: ReadPoint) -> bool:
         """Apply rule 1 to one partition, in the turn of a :meth:`peek` that has succeeded."""
@@ -400,19 +418,34 @@ class ColumnCache:
 
     # Upkeep.
 
-    async def run(self) -> None:
+    async def run(self, *, is_default: bool = True) -> None:
         """Build, advance and save the cache in the background, until cancelled.
 
         The cache of a large graph is built ahead of its first read. This happens at the start and
-        in each new epoch, such as after a bulk load or a restore.
+        in each new epoch, such as after a bulk load or a restore. Databases other than the default
+        may be many, so they look less often, and close the cache of a small graph that is not read.
         """
         while True:
             epoch = self._epoch()
-            if self._source.has_large_graph():
+            if is_large := self._source.has_large_graph():
                 await self._build_when_readable()
             while self._epoch() == epoch:
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(RETRY_S if is_default else RARE_LOOK_S)
                 await self._keep_up()
+                if not (is_default or is_large) and self._is_idle():
+                    is_large = self._source.has_large_graph()  # it may have grown
+                    if not is_large:
+                        await self._close_generation()
+
+    def _is_idle(self) -> bool:
+        return asyncio.get_running_loop().time() > self._read_at + IDLE_S and not self._building
+
+    async def _close_generation(self) -> None:
+        """Free the memory and the open file. The next read opens the saved generation."""
+        if (current := self._valid()) is not None:
+            await self._save(current)
+            if self._current is current and self._is_idle():
+                self._replace(None)
 
     async def _build_when_readable(self) -> None:
         while self._valid() is None:

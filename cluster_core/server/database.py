@@ -52,8 +52,10 @@ from cluster_core.replication.replica_tables import ReplicaTables
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import ScatterGather
-from cluster_core.search.workers import SearchRuntime, Workers
+from cluster_core.search.workers import SearchRuntime
+from cluster_core.server.budgets import Budgets
 from cluster_core.server.events import EventReporter
+from cluster_core.storage.database_folders import database_folder
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.txn.advisory_locks import AdvisoryLocks
 from cluster_core.txn.atomic import AtomicExecutor
@@ -104,6 +106,7 @@ class Shared(Protocol):
     api_keys: ApiKeys
     comparison: ConsistencyChecker
     activity: ClusterActivity
+    budgets: Budgets
     column_metrics: ColumnCacheMetrics
     search_metrics: SearchMetrics
 
@@ -119,6 +122,8 @@ class Database:
         self.partitions = router.partitions
         self.meta = MetaGroup(router, self.clock, self.config)
         self.mode = self.meta.mode
+        folder = server.search_runtime.folder
+        self._search_folder = folder and database_folder(folder, self.id)
         self.leaders = ConfirmedLeaders(router, server.replica_tables)
 
         transactions, delivery = self._wire_transactions()
@@ -221,6 +226,7 @@ class Database:
             require_kept=self._require_kept,
             mode=self.mode,
             gather_of=self._query_gather,
+            in_flight=self._server.budgets.in_flight,
         )
 
     def _query_gather(
@@ -253,6 +259,7 @@ class Database:
                 delivery,
                 self.queries.locate_edges,
             ),
+            self._server.budgets.in_flight,
         )
         self.clearing = BulkDelete(self.queries, self.writes)
 
@@ -289,7 +296,6 @@ class Database:
         from cluster_core.coordinator.statements.execution.statements import Statements
         from cluster_core.coordinator.statements.reads.statistics import Sampler
         from cluster_core.csv_input.files import CsvFiles
-        from cluster_core.cypher.governor import ResourceGovernor
 
         sampler = Sampler(self.router, self.engine)
         context = StatementContext(
@@ -308,12 +314,15 @@ class Database:
                 self.router,
                 History(self._history_epoch, lambda: self._server.comparison.quarantine_changes),
                 SavedGenerations(
-                    self._server.column_folder, self._history_owner, self.clock.first_ceiling
+                    self._server.column_folder.for_database(self.id),
+                    self._history_owner,
+                    self.clock.first_ceiling,
                 ),
                 self._server.column_metrics,
                 self.config.storage.column_cache_bytes_max,
                 self._server.memory,
                 self.engine.reserve_bytes,
+                self._server.budgets.column_caches,
             ),
             self._server.activity,
             CsvFiles(self.config.imports, self._server.http_get),
@@ -325,11 +334,11 @@ class Database:
                 lambda: self.mode().name == "open",
             ),
             self.searches,
-            ResourceGovernor(self._server.memory),
+            self._server.budgets.governor,
             self.validation,
             self.advisory_locks,
         )
-        return Statements(context)
+        return Statements(context, self._server.budgets.admission)
 
     @cached_property
     def searches(self) -> SearchIndexes:
@@ -338,7 +347,7 @@ class Database:
         from cluster_core.coordinator.search.indexes import SearchIndexes
         from cluster_core.search.saved import SavedCopies
 
-        folder, cluster = self._server.search_runtime.folder, self._server.initial_cluster
+        folder, cluster = self._search_folder, self._server.initial_cluster
         return SearchIndexes(
             self.indexes,
             VersionFeed(
@@ -349,11 +358,13 @@ class Database:
                 lambda: self._server.comparison.quarantine_changes,
                 self._server.divergences.count,
             ),
-            Workers(has_threads=self._server.search_runtime.has_threads),
+            self._server.budgets.search_workers,
             None if folder is None else SavedCopies(folder, (cluster.cluster_id, cluster.lost)),
             self._server.search_metrics,
             self.config.storage.search_index_bytes_max,
             self._server.memory,
+            self._server.budgets.search_memories,
+            is_default=not self.id,
         )
 
     def _history_epoch(self) -> int:
@@ -376,10 +387,7 @@ class Database:
 
     async def _run_searches(self) -> None:
         """Maintain the search indexes, once there are any or their saved copies are left over."""
-        if (
-            self._server.search_runtime.folder is None
-            or not self._server.search_runtime.folder.exists()
-        ):
+        if self._search_folder is None or not self._search_folder.exists():
             await self.indexes.has_searches.wait()
         await self.searches.run()
 

@@ -93,6 +93,7 @@ class Server(Subsystems):
         await self.outgoing.close()
         await self.incoming.close()
         await self.default.close()
+        await self.budgets.close()
         await self.host.stop()
         await self.rpc.close()
 

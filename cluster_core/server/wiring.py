@@ -65,6 +65,7 @@ from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.replication.snapshots.channels import Channels
 from cluster_core.search.workers import SearchRuntime
+from cluster_core.server.budgets import Budgets
 from cluster_core.server.database import Database
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.events import EventReporter
@@ -325,6 +326,9 @@ class Subsystems(ABC):
 
     def _wire_databases(self, meta: MetaGroup) -> None:
         """Open the default database, whose reads the approval of store repairs depends on."""
+        self.budgets = Budgets(
+            self.config.limits, self.memory, has_threads=self.search_runtime.has_threads
+        )
         self.column_metrics = ColumnCacheMetrics()
         self.search_metrics = SearchMetrics()
         self.default = Database(self, self.router.for_database(0, self.router.partitions))

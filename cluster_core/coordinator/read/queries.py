@@ -17,6 +17,7 @@ from cluster_core.catalog.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
+from cluster_core.coordinator.in_flight import InFlight
 from cluster_core.coordinator.read.follower_reads import FollowerReads, Freshness
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.read.read_points import Reads
@@ -64,6 +65,7 @@ class Queries:
         require_kept: Callable[[Timestamp, str], None],
         mode: Callable[[], Mode],
         gather_of: GatherFactory,
+        in_flight: InFlight,
     ) -> None:
         self._reads = reads
         self._follower_reads = follower_reads
@@ -76,7 +78,7 @@ class Queries:
         self._require_kept = require_kept
         self._mode = mode
         self._gather_of = gather_of
-        self._inflight = 0
+        self._in_flight = in_flight
 
     async def run(
         self,
@@ -105,14 +107,14 @@ class Queries:
             if found is not None:
                 return found
         bound = self._limits.inflight_reads_max
-        if self._inflight >= bound:
+        if self._in_flight.queries >= bound:
             detail = f"{bound} queries are in flight on this server (inflight_reads_max)"
             raise Overloaded(detail, limit=bound, name="inflight_reads_max")
-        self._inflight += 1
+        self._in_flight.queries += 1
         try:
             return await self._run(query, freshness, as_of, deadline, sought)
         finally:
-            self._inflight -= 1
+            self._in_flight.queries -= 1
 
     def promptly(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
         """Try the point-read fast path (``point_reads.py``)."""

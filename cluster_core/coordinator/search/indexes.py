@@ -1,4 +1,4 @@
-"""The search indexes of one server, and the background work that keeps them ready.
+"""The search indexes of one database on one server, and the background work that keeps them ready.
 
 For each index of the local catalog a task follows the change log, moves new entries into the
 library's index, releases old rows and writes the saved copy. No search depends on it: a statement
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -45,6 +46,9 @@ RELEASED_ROWS_MIN: Final = 1_000_000
 """An index is rebuilt, to renumber its rows, once it has released this many plus ten times as many
 as are live.
 """
+IDLE_S: Final = 30.0
+IDLE_SLOWDOWN: Final = 10
+"""A database other than the default, if unused for that long, looks so many times less often."""
 BUSY_PAUSE_S: Final = 0.001
 CRASH_PAUSE_S: Final = 10.0
 
@@ -69,12 +73,20 @@ class SearchIndexes:
         metrics: SearchMetrics,
         bytes_max: int,
         budget: MemoryBudget,
+        peers: list[SearchMemory],
+        *,
+        is_default: bool,
     ) -> None:
         self.workers: Final = workers
         self.metrics: Final = metrics
         self.local: Final[dict[int, LocalIndex]] = {}
         self._table = table
-        self._memory = SearchMemory(budget, bytes_max, self._used_bytes, self._drop_historic)
+        self._memory = SearchMemory(
+            budget, bytes_max, self._used_bytes, self._drop_historic, self._evict, peers
+        )
+        self._is_default = is_default
+        self._reported = 0, 0
+        """This database's share of the backlog and of the indexes that are too large."""
         self._resources = Resources(feed, workers, saved, metrics, self._memory)
         self._upkeep: dict[int, asyncio.Task[None]] = {}
         self._is_closed = False
@@ -86,7 +98,24 @@ class SearchIndexes:
         for index in self.local.values():
             index.historic = None
 
+    def _evict(self) -> None:
+        for index in self.local.values():
+            index.evict()
+
+    def _slowdown(self) -> int:
+        is_idle = asyncio.get_running_loop().time() > self._memory.used_at + IDLE_S
+        return IDLE_SLOWDOWN if is_idle and not self._is_default else 1
+
     def of(self, definition: IndexDefinition) -> LocalIndex:
+        """Return an index of the local catalog for a client, which counts as a use."""
+        self._memory.used_at = asyncio.get_running_loop().time()
+        index = self._started(definition)
+        index.is_evicted = False
+        if index.is_too_large and self._memory.evictable():
+            index.resume()
+        return index
+
+    def _started(self, definition: IndexDefinition) -> LocalIndex:
         """Return the index for a definition of the local catalog, and start it if it is new."""
         if (index := self.local.get(definition.id)) is None:
             index = LocalIndex(definition, self._resources)
@@ -95,7 +124,7 @@ class SearchIndexes:
                 return index
             self.local[definition.id] = index
             self._table.has_searches.set()  # starts run(), even if the index is dropped at once
-            upkeep = _Upkeep(index, self._resources).run()
+            upkeep = _Upkeep(index, self._resources, self._slowdown).run()
             self._upkeep[definition.id] = spawn(upkeep, name="search index upkeep")
         return index
 
@@ -113,7 +142,9 @@ class SearchIndexes:
         kept: set[int] | None = None
         while True:
             if self._table.has_replica:
-                declared = {it.id: self.of(it) for it in self._table.cache().searches.values()}
+                declared = {
+                    it.id: self._started(it) for it in self._table.cache().searches.values()
+                }
                 for dropped in sorted(self.local.keys() - declared.keys()):
                     await self._drop(dropped)
                 if kept != declared.keys() and (saved := self._resources.saved) is not None:
@@ -121,12 +152,18 @@ class SearchIndexes:
                     await self.workers.background(partial(saved.keep_only, kept))
             if not self._memory.has_room(for_historic=True):
                 self._drop_historic()
-            self.metrics.size_bytes = self._memory.record()
-            contents = [index.current for index in self.local.values()]
-            self.metrics.backlog = sum(it.structure.backlog for it in contents if it is not None)
-            del contents  # a discarded index must not stay in memory
-            self.metrics.too_large = sum(index.is_too_large for index in self.local.values())
-            await asyncio.sleep(LOOK_EVERY_S)
+            self._report()
+            await asyncio.sleep(LOOK_EVERY_S * self._slowdown())
+
+    def _report(self) -> None:
+        """Bring this database's share of the server's metrics up to date."""
+        indexes, metrics = self.local.values(), self.metrics
+        backlog = sum(index.current.structure.backlog for index in indexes if index.current)
+        too_large = sum(index.is_too_large for index in indexes)
+        metrics.size_bytes = self._memory.record()
+        metrics.backlog += backlog - self._reported[0]
+        metrics.too_large += too_large - self._reported[1]
+        self._reported = backlog, too_large
 
     async def _drop(self, dropped: int) -> None:
         tasks = [self._upkeep.pop(dropped), *self.local.pop(dropped).close()]
@@ -140,14 +177,18 @@ class SearchIndexes:
         self._is_closed = True
         for index in list(self.local):
             await self._drop(index)
-        await self.workers.close()
+        self._report()
+        self._memory.close()
 
 
 class _Upkeep:
     """The background work of one index."""
 
-    def __init__(self, index: LocalIndex, resources: Resources) -> None:
+    def __init__(
+        self, index: LocalIndex, resources: Resources, slowdown: Callable[[], int]
+    ) -> None:
         self._index = index
+        self._slowdown = slowdown
         self._resources = resources
         self._now = asyncio.get_running_loop().time
         self._followed_at = self._saved_at = self._now()
@@ -167,14 +208,15 @@ class _Upkeep:
                 self._index.discard()
                 pause_s = CRASH_PAUSE_S
             content = None  # a discarded index must not stay in memory
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(pause_s * self._slowdown() if pause_s == LOOK_EVERY_S else pause_s)
 
     async def _follow(self) -> None:
         index, waited_s = self._index, self._now() - self._followed_at
         if (content := index.valid()) is None:
-            is_due = not index.is_paused
+            is_due = not (index.is_paused or index.is_evicted)
         else:
-            is_due = waited_s >= (LOOK_EVERY_S if content.cursor.has_news() else REFRESH_EVERY_S)
+            refresh_s = REFRESH_EVERY_S * self._slowdown()
+            is_due = waited_s >= (LOOK_EVERY_S if content.cursor.has_news() else refresh_s)
         if is_due:
             del content
             await index.at(await self._resources.feed.now())

@@ -49,7 +49,7 @@ _ADD_US: Final = 50
 
 @dataclass(frozen=True, slots=True)
 class Resources:
-    """The subsystems that all search indexes of a server share."""
+    """The subsystems that all search indexes of a database share."""
 
     feed: VersionFeed
     workers: Workers
@@ -90,6 +90,8 @@ class LocalIndex:
         self.progress = 0.0
         """The share of the partitions that the running build has read."""
         self.is_too_large = False
+        self.is_evicted = False
+        """It gave way to another database, and stays empty until a client uses it."""
         self._resources = resources
         self._feed = resources.feed
         self._unfinished: list[Content] = []
@@ -130,6 +132,12 @@ class LocalIndex:
 
     def discard(self) -> None:
         self.current = self.historic = None
+
+    def evict(self) -> None:
+        """Free valid content. Its saved copy is valid too, and may be loaded again."""
+        if self.valid() is not None:
+            self.discard()
+            self.is_evicted = self._may_load = True
 
     async def at(self, point: ReadPoint) -> Content:
         """Return content that serves ``point`` in this turn. Raises a KotobaError."""
@@ -301,7 +309,7 @@ class LocalIndex:
     async def _loaded(self, point: ReadPoint) -> Content | None:
         """Return the saved copy, advanced beyond its watermark, which proves it is not stale.
 
-        Only the first content may come from it: whatever invalidates one invalidates its copy too.
+        It is not loaded after invalid content: whatever invalidates that invalidates its copy too.
         """
         saved, workers = self._resources.saved, self._resources.workers
         if saved is None:

@@ -2,11 +2,17 @@
 
 A search cannot do without its index, so a current index keeps its memory, and grows at the expense
 of caches. The indexes of old snapshots are a cache.
+
+All databases share one limit. At that limit, the indexes of idle databases are evicted, and are
+loaded or built again when they are next searched.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from math import inf
+from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.memory import SETTING, SMALL_BYTES, MemoryBudget
@@ -17,9 +23,15 @@ __all__ = ["SearchMemory"]
 BUILD_PATIENCE_S: Final = 30.0
 """How long a build waits for memory that work holds, before it gives up what it has read."""
 
+EVICTABLE_AFTER_S: Final = 10.0
+"""Indexes that were used more recently are not evicted, so two busy databases do not thrash."""
+
 
 class SearchMemory:
-    """``used_bytes`` returns the size of all indexes, with or without those of old snapshots."""
+    """The memory of one database's indexes. ``peers`` has that of each database, and this one.
+
+    ``used_bytes`` returns the size of its indexes, with or without those of old snapshots.
+    """
 
     def __init__(
         self,
@@ -27,7 +39,14 @@ class SearchMemory:
         bytes_max: int,
         used_bytes: Callable[[bool], int],
         drop_historic: Callable[[], None],
+        evict: Callable[[], None],
+        peers: list[SearchMemory],
     ) -> None:
+        self.used_at = -inf
+        """When a client last used one of the indexes."""
+        self._evict = evict
+        self._peers = peers
+        peers.append(self)
         self._budget = budget
         self._bytes_max = bytes_max
         self._used_bytes = used_bytes
@@ -38,7 +57,31 @@ class SearchMemory:
     def has_room(self, more_bytes: int = 0, *, for_historic: bool = False) -> bool:
         """The indexes of old snapshots only get the memory that the current ones leave."""
         limit = min(self._bytes_max, self._budget.capacity_bytes)
-        return self._used_bytes(for_historic) + more_bytes <= limit
+        wanted = self._used_bytes(for_historic) + more_bytes
+        while wanted + self._bytes_of_peers(for_historic) > limit:
+            if for_historic or wanted > limit or not (idle := self.evictable()):
+                return False
+            oldest = min(idle, key=attrgetter("used_at"))
+            before = oldest._current.size_bytes
+            oldest._evict()
+            oldest._measure()
+            if oldest._current.size_bytes >= before:  # it is being built
+                return False
+        return True
+
+    def _bytes_of_peers(self, with_historic: bool) -> int:
+        used = self._budget.used_bytes
+        historic = used["search_history"] - self._historic.size_bytes
+        return used["search_indexes"] - self._current.size_bytes + with_historic * historic
+
+    def evictable(self) -> list[SearchMemory]:
+        """Return the databases with indexes in memory that would give way to this one."""
+        before = min(self.used_at, asyncio.get_running_loop().time() - EVICTABLE_AFTER_S)
+        return [peer for peer in self._peers if peer.used_at < before and peer._current.size_bytes]
+
+    def close(self) -> None:
+        if self in self._peers:
+            self._peers.remove(self)
 
     def too_large(self, detail: str) -> TooLarge:
         """Return the error that names the lower of the two limits."""
@@ -47,10 +90,10 @@ class SearchMemory:
         return TooLarge.beyond(SETTING, self._budget.total_bytes, detail)
 
     def record(self) -> int:
-        """Report the size of the indexes to the budget, and return it."""
+        """Report the size of the indexes to the budget, and return that of all databases."""
         self._measure()
         self._budget.settle()
-        return self._current.size_bytes + self._historic.size_bytes
+        return self._budget.used_bytes["search_indexes"] + self._budget.used_bytes["search_history"]
 
     async def admit_changes(self, size_bytes: int) -> None:
         """Wait until the indexes can grow. Raises Overloaded while work holds the memory."""

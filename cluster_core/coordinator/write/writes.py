@@ -19,6 +19,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Random
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, group_of, name_of
+from cluster_core.coordinator.in_flight import InFlight
 from cluster_core.coordinator.write.assembly import Assembler, created_once, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import (
     OBSTACLES,
@@ -137,6 +138,7 @@ class Writes:
         address_of: Callable[[NodeId], str],
         merges: Merges,
         format1: Format1Requests,
+        in_flight: InFlight,
     ) -> None:
         self.merges = merges
         self._format1 = format1
@@ -155,7 +157,7 @@ class Writes:
         self._assembler = Assembler(
             self._placement, config.limits, router.partitions, random, locate
         )
-        self._inflight = 0
+        self._in_flight = in_flight
 
     async def operation(
         self,
@@ -194,7 +196,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._inflight -= 1
+            self._in_flight.operations -= 1
         self.processed += 1
         return result
 
@@ -223,7 +225,7 @@ class Writes:
         try:
             (outcome,) = await self.merges.each([asked], eventual, deadline)
         finally:
-            self._inflight -= 1
+            self._in_flight.operations -= 1
         self._count(outcome)
         if isinstance(outcome, KotobaError):
             raise outcome
@@ -267,7 +269,7 @@ class Writes:
                 done = set(wave)
                 todo = [position for position in todo if position not in done]
         finally:
-            self._inflight -= cost
+            self._in_flight.operations -= cost
         finished = [
             one or InternalError("an operation ended without an outcome") for one in outcomes
         ]
@@ -324,7 +326,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._inflight -= len(operations)
+            self._in_flight.operations -= len(operations)
         self.processed += len(operations)
         return result
 
@@ -344,7 +346,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._inflight -= count
+            self._in_flight.operations -= count
         self.processed += item.operation_count()
         return result
 
@@ -456,12 +458,12 @@ class Writes:
 
     def _enter(self, count: int) -> None:
         bound = max(self._limits.inflight_requests_max, count)
-        if self._inflight + count > bound and self._inflight:
+        if self._in_flight.operations + count > bound and self._in_flight.operations:
             self.failures[Overloaded.code] += 1
             name, limit = "inflight_requests_max", self._limits.inflight_requests_max
             detail = f"{limit} writes are in flight on this server ({name})"
             raise Overloaded(detail, limit=limit, name=name)
-        self._inflight += count
+        self._in_flight.operations += count
 
     def _count(self, outcome: Outcome) -> None:
         if isinstance(outcome, KotobaError):

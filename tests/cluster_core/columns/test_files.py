@@ -22,6 +22,7 @@ from cluster_core.columns.budget import CacheBudget
 from cluster_core.columns.builder import Builder
 from cluster_core.columns.external_sort import Rows
 from cluster_core.columns.folder import DiskFolder
+from cluster_core.columns.pool import CachePool
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.table import Table
 from cluster_core.columns.view import GraphView
@@ -311,7 +312,7 @@ async def test_a_build_sorts_many_times_the_memory_that_it_takes(tmp_path, monke
     monkeypatch.setattr(pages, "CHUNK_BITS", 13)
     monkeypatch.setattr(external_sort, "BLOCK_BYTES", 32 << 10)
     monkeypatch.setattr(external_sort, "RUN_BYTES", 1 << 20)
-    budget = CacheBudget(MemoryBudget(), 1 << 20, 0, ColumnCacheMetrics(), print)
+    budget = CacheBudget(MemoryBudget(), 1 << 20, 0, ColumnCacheMetrics(), print, CachePool())
     files = await SavedGenerations(DiskFolder(tmp_path / "columns"), tuple, 0).create(1, budget)
     random, vertices, step, width = np.random.default_rng(49), 1_000, 2_000, 400
     ids = random.permutation(vertices).astype(np.uint64) * 7 + 1

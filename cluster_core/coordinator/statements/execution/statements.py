@@ -66,9 +66,9 @@ __all__ = ["Statements"]
 class Statements:
     """The entry point for Cypher: prepares and runs statements, and begins transactions."""
 
-    def __init__(self, context: StatementContext) -> None:
+    def __init__(self, context: StatementContext, admission: Admission) -> None:
         self._context = context
-        self._admission = Admission(context.limits)
+        self._admission = admission
         self._notifier = Notifier(context)
         self.columns = context.columns
 

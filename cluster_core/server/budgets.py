@@ -1,0 +1,37 @@
+"""Shared budgets: the limits, threads and metrics that span all databases of a server."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import TYPE_CHECKING, Final
+
+from cluster_core.columns.pool import CachePool
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.memory import MemoryBudget
+from cluster_core.coordinator.in_flight import InFlight
+from cluster_core.coordinator.statements.activity.admission import Admission
+from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.search.workers import Workers
+
+if TYPE_CHECKING:
+    from cluster_core.coordinator.search.memory import SearchMemory
+
+__all__ = ["Budgets"]
+
+
+class Budgets:
+    def __init__(self, limits: LimitConfig, memory: MemoryBudget, *, has_threads: bool) -> None:
+        self.in_flight: Final = InFlight()
+        self.admission: Final = Admission(limits)
+        self.governor: Final = ResourceGovernor(memory)
+        self.column_caches: Final = CachePool()
+        self.search_memories: Final[list[SearchMemory]] = []
+        self._has_threads = has_threads
+
+    @cached_property
+    def search_workers(self) -> Workers:
+        return Workers(has_threads=self._has_threads)
+
+    async def close(self) -> None:
+        if "search_workers" in vars(self):
+            await self.search_workers.close()
