@@ -67,6 +67,7 @@ from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.replication.snapshots.channels import Channels
 from cluster_core.search.workers import SearchRuntime
+from cluster_core.server.budgets import Budgets
 from cluster_core.server.database import Database
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.events import EventReporter
@@ -247,7 +248,7 @@ class Subsystems(ABC):
     def _wire_catalog(self, raise_format: Callable[[int], None]) -> MetaGroup:
         """Create the meta group and its tables of credentials, members and placements."""
         clock, config = self.clock, self.config
-        meta = MetaGroup(self.router, clock, config)
+        meta = self.meta = MetaGroup(self.router, clock, config)
         self.divergences = Divergences(meta, self.router.cluster_version)
         initial = self.initial_cluster
         self.credentials = CredentialTable(
@@ -349,9 +350,12 @@ class Subsystems(ABC):
 
     def _wire_databases(self, meta: MetaGroup) -> None:
         """Open the default database, whose reads the approval of store repairs depends on."""
+        self.budgets = Budgets(
+            self.config.limits, self.memory, has_threads=self.search_runtime.has_threads
+        )
         self.column_metrics = ColumnCacheMetrics()
         self.search_metrics = SearchMetrics()
-        self.default = Database(self, self.router, meta)
+        self.default = Database(self, self.router.for_database(0, self.router.partitions))
         self.replacements = Replacements(
             meta,
             self.members,
