@@ -28,6 +28,8 @@ x-environment: &environment
   # The default secret is public. Set your own in the .env file:
   #   KOTOBA_CLUSTER_SECRET=...
   KOTOBA_CLUSTER_SECRET: ${KOTOBA_CLUSTER_SECRET:-known-to-everybody}
+  # KOTOBA_AUTH=name/password in the .env file gives a new cluster its first administrator.
+  KOTOBA_AUTH: ${KOTOBA_AUTH:-none}
 
 services:
   node1:

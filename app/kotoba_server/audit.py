@@ -1,8 +1,9 @@
 """Audit log: structured lines for refused requests and administrative actions.
 
-Each line has the time, the API key id if known, the client address from the ASGI scope, the route
-and the outcome. Keys and bodies are never logged. Client text is escaped, so that a client cannot
-forge a line. The log is rate-limited: a flood yields a few lines, then one that counts the rest.
+Each line has the time, the user or API key id if known, the client address from the ASGI scope, the
+route and the outcome. Keys, passwords and bodies are never logged, nor is the name of a failed
+login, which may be a misplaced password. Client text is escaped, so that a client cannot forge a
+line. The log is rate-limited: a flood yields a few lines, then one that counts the rest.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import Final
 
 from starlette.types import Scope
 
+from cluster_core.common.principals import USER_PREFIX
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 from kotoba_server.request_ids import request_id_of
 
@@ -69,9 +71,14 @@ class _RateLimitedLog:
             asyncio.get_running_loop().call_later(self._window_s or WINDOW_S, self._end_window)
         self._lines += 1
         client = scope.get("client") or ("unknown", 0)
+        is_user = key_id.startswith(USER_PREFIX)
         fields = {
             "outcome": outcome,
-            "key_id": key_id or None,
+            **(
+                {"user": key_id.removeprefix(USER_PREFIX)}
+                if is_user
+                else {"key_id": key_id or None}
+            ),
             "client": f"{client[0]}:{client[1]}",
             "method": _escaped(scope.get("method", "WEBSOCKET")),
             "path": _escaped(scope["path"]),

@@ -29,7 +29,7 @@ __all__ = [
 ]
 
 PREFIX: Final = "KOTOBA_"
-VARIABLES_ONLY: Final = frozenset({"admin_key", "api_key", "password"})
+VARIABLES_ONLY: Final = frozenset({"admin_key", "api_key", "auth", "password"})
 """Settings without an option: a command line is visible to every user of the machine."""
 
 KEY_CHARACTERS_MIN: Final = 32

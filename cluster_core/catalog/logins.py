@@ -104,6 +104,8 @@ class Logins:
         source = source_of(host)
         while True:
             principals = self._table.principals(may_be_old=may_be_old)
+            if not principals.users:
+                return None
             principal = principals.of_user(name)
             stored = self._decoy if principal is None else principals.users[name].password
             attempt = self._fingerprint(name, password, stored)

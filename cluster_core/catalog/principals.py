@@ -25,6 +25,7 @@ from cluster_core.common.principals import (
     DEFAULT_HOME,
     PRIVILEGES,
     UNRESTRICTED,
+    USER_PREFIX,
     Principal,
     Privilege,
 )
@@ -73,7 +74,7 @@ class Principals:
         )
         return Principal(
             user.name,
-            f"user:{user.name}",
+            USER_PREFIX + user.name,
             roles,
             _effective(grants, user.home or DEFAULT_HOME),
             is_admin=ADMIN in held,

@@ -11,6 +11,7 @@ __all__ = [
     "DEFAULT_HOME",
     "PRIVILEGES",
     "UNRESTRICTED",
+    "USER_PREFIX",
     "Principal",
     "Privilege",
 ]
@@ -21,6 +22,7 @@ PRIVILEGES: Final[tuple[Privilege, ...]] = get_args(Privilege)
 ALL_DATABASES: Final = "*"
 DEFAULT_HOME: Final = "neo4j"
 """The database of a principal without a home database of its own."""
+USER_PREFIX: Final = "user:"
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, Role
+from cluster_core.catalog.principals import UNRESTRICTED, key_principal
 from cluster_core.common.activity import RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.memory import MemoryBudget
@@ -357,6 +358,19 @@ class FakeDatabase:
         if not self.api_keys:
             return ANONYMOUS
         return None if digest is None else self.api_keys.get(digest)
+
+    def authenticate_key(self, digest: bytes | None, *, may_be_old: bool = False) -> Any:
+        key = self.identify(digest, may_be_old=may_be_old)
+        return UNRESTRICTED if key is ANONYMOUS else key and key_principal(key)
+
+    async def log_in(self, name: str, password: str, **how: Any) -> None:
+        """It has no users."""
+
+    def renew_login(self, principal: Any, **how: Any) -> None:
+        """It has no users."""
+
+    async def key_databases(self) -> dict[str, tuple[str, ...]]:
+        return {}
 
     async def create_key(self, name: str, role: Role, digest: bytes, **how: Any) -> ApiKey:
         self._note(("create_key", name, role), **how)

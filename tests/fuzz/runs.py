@@ -76,7 +76,7 @@ async def serving(*, keys: bool) -> AsyncIterator[tuple[KotobaCluster, str]]:
             key_bytes_per_s_max=1 << 40,
             key_idempotency_max=1 << 30,
         ),
-        keys=KeyConfig(admin=digest_of(KEY) if keys else b""),
+        keys=KeyConfig(admin=digest_of(KEY) if keys else b"", password_cost=2),
     )
     cluster = KotobaCluster("node1", config, bolt_address=bolt_address, transport=transport)
     transport.app = gateway = create_app(cluster)

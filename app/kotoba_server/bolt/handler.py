@@ -1,7 +1,7 @@
 """Bolt request handler: executes one client's messages in order against the database.
 
 Authorization is shared with HTTP (:mod:`kotoba_server.gateway.access`) and repeated for each
-message, so a revoked key can neither send further requests nor commit an open transaction.
+message, so after a revocation a client can neither send requests nor commit an open transaction.
 """
 
 from __future__ import annotations
@@ -48,7 +48,8 @@ from kotoba_server.bolt.values import (
     revive,
     structure_of,
 )
-from kotoba_server.gateway.access import READ, client_of
+from kotoba_server.gateway.access import SIGNED_IN, client_of, digest_of, identity_of
+from kotoba_server.gateway.access.authentication import PasswordUnchecked, basic_authorization
 from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
@@ -135,7 +136,13 @@ class BoltHandler:
             if isinstance(request, messages.Goodbye):
                 self.end()
             elif self.session.admits(request):
-                response = await self._do(request)
+                try:
+                    response = await self._do(request)
+                except PasswordUnchecked:  # it logged on while the cluster was open
+                    if self._is_admitted:
+                        raise
+                    await self._check_password()
+                    response = await self._do(request)
                 self.session.succeed(request)
                 self.out += response
                 if name in _COUNTED:
@@ -208,17 +215,18 @@ class BoltHandler:
             case messages.Route():
                 response = success(await self._route(request))
             case messages.Hello():
-                response = success(self._hello(request.greeting))
+                response = success(await self._hello(request.greeting))
             case messages.Logon():
-                self._log_on(request.token.credentials)
+                token = request.token
+                response = success(await self._log_on(token.principal, token.credentials))
         return response
 
-    def _hello(self, asked: Greeting) -> dict[str, Any]:
+    async def _hello(self, asked: Greeting) -> dict[str, Any]:
+        metadata = greeting(self._connection_id)
         if not self.session.has_logon:
-            self._log_on(asked.credentials)
+            metadata |= await self._log_on(asked.principal, asked.credentials)
         self._default_filter = NotificationFilter().overridden(asked)
         self._driver = asked.driver
-        metadata = greeting(self._connection_id)
         if self.session.version < _WITH_ELEMENT_IDS:
             if "utc" in (asked.patch_bolt or ()):
                 self._convert, metadata["patch_bolt"] = patched_structure_of, ["utc"]
@@ -228,19 +236,44 @@ class BoltHandler:
 
     # Authentication.
 
-    def _log_on(self, key: str | None) -> None:
-        """Authenticate. The API key is the password or bearer token; the user name is ignored."""
-        self._scope["headers"] = [(b"authorization", f"Bearer {key}".encode())] if key else []
-        self._scope["state"] = {}
-        self._admit()
+    async def _log_on(self, name: object, secret: str | None) -> dict[str, Any]:
+        """Authenticate by a password or an API key, and return the metadata of the response."""
+        self._scope["headers"], self._scope["state"] = [], {}
+        if secret:
+            is_key = not isinstance(name, str) or self._is_key(secret)
+            given = (
+                f"Bearer {secret}".encode() if is_key else basic_authorization(str(name), secret)
+            )
+            self._scope["headers"] = [(b"authorization", given)]
+        try:
+            self._admit()
+        except PasswordUnchecked:
+            await self._check_password()
+            self._admit()
+        return (
+            {"credentials_expired": True} if identity_of(self._scope).must_change_password else {}
+        )
+
+    def _is_key(self, secret: str) -> bool:
+        """A bearer token is quicker to check again for each message."""
+        key = self._database.authenticate_key(digest_of(secret.strip()), may_be_old=True)
+        return key is not None and bool(key.id)
+
+    async def _check_password(self) -> None:
+        with self._access.audit.noting_refusals(self._scope):
+            await self._access.log_in(self._scope, SIGNED_IN)
+        self._scope["headers"] = []
 
     def _admit(self) -> None:
         """Admit one more request under the key's limits."""
         try:
             if self._is_admitted:
                 self._access.admit_more(self._scope)
+                if (client := self._client) is not None:
+                    client.principal = identity_of(self._scope)
+                    client.is_admin = client.principal.is_admin
             else:
-                self._access.admit(self._scope, READ)
+                self._access.admit(self._scope, SIGNED_IN)
                 self._is_admitted = True
                 self._byte_limit = self._access.byte_limit(self._scope)
             if self._byte_limit is not None:
@@ -424,7 +457,7 @@ class BoltHandler:
         if options.db and options.db.lower() != DATABASE:
             raise NoDatabase(f"Database does not exist. A cluster has one database, {DATABASE}")
         if options.imp_user:
-            raise Forbidden("Impersonation is not supported. Log on with that user's API key")
+            raise Forbidden("Impersonation is not supported. Log on as that user")
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)
 

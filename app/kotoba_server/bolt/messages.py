@@ -49,9 +49,10 @@ Bookmarks = Annotated[list[str], msgspec.Meta(max_length=BOOKMARKS_MAX)]
 
 
 class Token(msgspec.Struct, frozen=True):
-    """Authentication token. The API key is the password or the bearer token."""
+    """Authentication token: a user's name and password, or an API key with any name or none."""
 
     scheme: str = "none"
+    principal: Any = None
     credentials: str | None = None
 
 
@@ -70,8 +71,9 @@ class Greeting(NotificationOptions, frozen=True):
     """The application may replace it. By default it starts with the driver's name."""
     bolt_agent: Any = None
     """From 5.3 on, a map whose ``product`` is the driver's name and version."""
+    principal: Any = None
     credentials: str | None = None
-    """Used up to 5.0. Later versions authenticate with LOGON."""
+    """Used up to 5.0, with ``principal``. Later versions authenticate with LOGON."""
     patch_bolt: list[str] | None = None
     """The changes to 4.4 that the client understands."""
 

@@ -28,7 +28,7 @@ def restore(
         typer.Option(help="Source cluster, if the target has backups of several.", metavar="ID"),
     ] = None,
     with_keys: Annotated[
-        bool, typer.Option("--with-keys", help="Also restore the backup's API keys.")
+        bool, typer.Option("--with-keys", help="Also restore the backup's API keys and users.")
     ] = False,
     forget_keys: Annotated[
         bool,

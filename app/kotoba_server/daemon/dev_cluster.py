@@ -54,6 +54,7 @@ _STOP_S: Final = 10.0
 _SECRET_FILE: Final = "cluster-secret"
 _MEMORY: Final = "KOTOBA_MEMORY_BYTES_MAX"
 _CEILINGS: Final = ("KOTOBA_COLUMN_CACHE_BYTES_MAX", "KOTOBA_SEARCH_INDEX_BYTES_MAX")
+_FIRST_USER: Final = ("KOTOBA_AUTH", "KOTOBA_AUTH_FILE")
 _POLL_S: Final = 0.02
 _SETTLED_POLL_S: Final = 0.1
 _READY: Final = Request(
@@ -162,7 +163,7 @@ class LocalCluster:
         self._environment = {
             **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
-            **{name: value for name in _CEILINGS if (value := os.environ.get(name))},
+            **{name: value for name in _CEILINGS + _FIRST_USER if (value := os.environ.get(name))},
             # A variable, so that ``options`` override it and an older release ignores it.
             _MEMORY: os.environ.get(_MEMORY) or budget,
         }

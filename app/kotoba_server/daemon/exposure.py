@@ -17,11 +17,11 @@ def is_exposed(bound: Iterable[str]) -> bool:
 
 def missing_defences(settings: NodeSettings) -> list[str]:
     """Return the missing security options, each with its purpose."""
-    has_keys = bool(settings.admin_key or settings.admin_key_file)
+    has_keys = bool(settings.admin_key or settings.admin_key_file or settings.first_user)
     has_tls = settings.tls_cert is not None
     missing = []
     if not has_keys:
-        missing.append("--admin-key-file (who may do what)")
+        missing.append("--admin-key-file or KOTOBA_AUTH (who may do what)")
     if not has_tls and not settings.no_tls:
         missing.append("--tls-cert and --tls-key, or --no-tls if a proxy or the network encrypts")
     # With TLS, peers are served only at --peer-address, and authenticate by certificate.

@@ -23,7 +23,7 @@ from cluster_core.graph.evaluation.keyed_operations import FindingOperation, Mer
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
-from kotoba_server.gateway.access import Access, client_of, identity_of
+from kotoba_server.gateway.access import Access, client_of, identity_of, used_by
 from kotoba_server.gateway.entity_reads import (
     await_strong,
     is_explicitly_strong,
@@ -314,7 +314,7 @@ class DataHandlers:
     ) -> CypherResult:
         assert request.transaction is not None
         client = client_of(scope)
-        with self.transactions.using(request.transaction, client) as transaction:
+        with self.transactions.using(request.transaction, client, used_by(scope)) as transaction:
             for name in ("as_of", "session", "max_staleness_ms", "timeout_ms"):
                 if getattr(request, name) is not None:
                     raise invalid(name, "does not apply inside a transaction")

@@ -29,6 +29,7 @@ from cluster_core.common.tracing import is_traced
 from cluster_core.errors import KotobaError, NotFound
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access import OPEN, ROLES, Access
+from kotoba_server.gateway.access.authentication import PasswordUnchecked
 from kotoba_server.gateway.access.origin_checks import MemberCors, OriginChecks, has_origin
 from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix
 from kotoba_server.gateway.access.websockets import serve_socket
@@ -97,7 +98,8 @@ the graph. Its AsyncAPI document is at `/asyncapi.json`.
 
 If the cluster has API keys, send yours as `Authorization: Bearer <key>`; browsers send
 `{"key": "<key>"}` as the first message of a WebSocket. The roles are `reader`, `writer` and
-`admin`; each includes the ones before it.
+`admin`; each includes the ones before it. A user sends HTTP Basic instead, or
+`{"user": "<name>", "password": "<password>"}`, and needs the equivalent privileges.
 """
 METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
 _UNTRACED_PATHS: Final = ("/livez", "/readyz", "/metrics", "/metrics/targets")
@@ -302,7 +304,11 @@ class Gateway:
             scope = {**scope, "path": DASHBOARD}
         try:
             self.origins.check(scope)
-            self.access.admit(scope)
+            try:
+                self.access.admit(scope)
+            except PasswordUnchecked:
+                await self.access.log_in(scope)
+                self.access.admit(scope)
         except Exception as exception:
             self.access.audit.note_refusal(scope, exception)
             status, headers, body = error_response(exception, scope)

@@ -1,18 +1,20 @@
 """Explicit Cypher transactions of HTTP clients, kept between their requests.
 
-A transaction belongs to the server and the API key that began it. No connection holds it, so one
-that its client abandons ends at its timeout.
+A transaction belongs to the server and the API key or user that began it. No connection holds it,
+so one that its client abandons ends at its timeout.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from cluster_core.common.activity import ClientInfo
+from cluster_core.common.principals import Privilege
 from cluster_core.errors import InvalidRequest, NotFound
+from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import RateLimited
 
@@ -27,6 +29,8 @@ class _Entry:
     transaction: CypherTransaction
     client: ClientInfo
     is_busy: bool = False
+    used: set[tuple[Privilege, str]] = field(default_factory=set)
+    """The privileges that its statements needed."""
 
 
 class OpenTransactions:
@@ -47,7 +51,7 @@ class OpenTransactions:
             self._entries = live
         own = sum(entry.client.key_id == client.key_id for entry in live.values())
         if client.key_id and own >= limits.key_reads_max:
-            detail = f"This API key already has {own} open transactions (key_reads_max)"
+            detail = f"This API key or user already has {own} open transactions (key_reads_max)"
             raise RateLimited(detail)
         client.wants_notifications = True
         transaction = self._database.begin_cypher(
@@ -59,13 +63,16 @@ class OpenTransactions:
         return transaction.id
 
     @contextmanager
-    def using(self, id: str, client: ClientInfo) -> Iterator[CypherTransaction]:
+    def using(
+        self, id: str, client: ClientInfo, used: Iterable[tuple[Privilege, str]] = ()
+    ) -> Iterator[CypherTransaction]:
         """Lend a transaction to one request, and roll it back if that fails.
 
-        Raises NotFound, or InvalidRequest if another request uses it.
+        ``used`` collects the privileges that the request needs. Raises NotFound, Forbidden if an
+        earlier request's were revoked, or InvalidRequest if another request uses the transaction.
         """
         entry = self._entries.get(id)
-        if entry is None or entry.client.key_id != client.key_id:
+        if entry is None or _owner(entry.client) != _owner(client):
             raise NotFound(
                 "This server has no such transaction. All requests of a transaction must reach "
                 "the server that began it"
@@ -74,9 +81,17 @@ class OpenTransactions:
             raise InvalidRequest("This transaction is still running another request")
         entry.is_busy = True
         try:
+            require_still(client.principal, entry.used)
+            entry.client.principal, entry.client.is_admin = client.principal, client.is_admin
             yield entry.transaction
+            entry.used.update(used)
         except BaseException:
             entry.transaction.rollback()
             raise
         finally:
             entry.is_busy = False
+
+
+def _owner(client: ClientInfo) -> tuple[str, bytes]:
+    """A user loses its transactions with its password, also to a successor of the same name."""
+    return client.key_id, client.principal.password_id

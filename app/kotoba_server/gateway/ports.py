@@ -10,6 +10,7 @@ from cluster_core.common.activity import ClientInfo, RunningTransactions, Termin
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ServerMetrics
+from cluster_core.common.principals import Principal
 from cluster_core.common.status import (
     BackupJobStatus,
     ClusterStatus,
@@ -219,18 +220,34 @@ class Database(Protocol):
     ) -> IndexStatus: ...
     async def indexes(self, *, timeout_ms: int | None = None) -> list[IndexStatus]: ...
 
-    def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
+    def authenticate_key(
+        self, digest: Digest | None, *, may_be_old: bool = False
+    ) -> Principal | None:
         """Look up an API key by its SHA-256, which is None for a request without a key.
 
-        While the cluster has no keys, every request gets the anonymous identity.
+        While the cluster is open, every request gets the unrestricted principal.
         """
         ...
 
+    async def log_in(
+        self, name: str, password: str, *, host: str = "", may_be_old: bool = False
+    ) -> Principal | None: ...
+    def renew_login(
+        self, principal: Principal, *, may_be_old: bool = False
+    ) -> Principal | None: ...
+
     async def create_key(
-        self, name: str, role: Role, digest: Digest, *, expires_at: Timestamp | None = None
+        self,
+        name: str,
+        role: Role,
+        digest: Digest,
+        *,
+        expires_at: Timestamp | None = None,
+        databases: Sequence[str] | None = None,
     ) -> ApiKey: ...
     async def revoke_key(self, id: str) -> ApiKey: ...
     async def keys(self) -> Sequence[ApiKey]: ...
+    async def key_databases(self) -> dict[str, tuple[str, ...]]: ...
 
     async def restore(
         self,

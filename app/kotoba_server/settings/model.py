@@ -25,6 +25,8 @@ from kotoba_server.settings.values import (
     check_address,
     check_addresses,
     check_api_key,
+    check_auth,
+    check_auth_file,
     check_backup_targets,
     check_hosts,
     check_import_dir,
@@ -37,6 +39,7 @@ from kotoba_server.settings.values import (
     check_urls,
     check_zone,
     parse_address,
+    parse_auth,
     read_secret,
     split_list,
 )
@@ -95,6 +98,9 @@ class _ProcessSettings(BaseSettings):
     """File with the API key of the first admin, the same on all servers that create the cluster:
     256 random bits, as from `openssl rand -hex 32`. Every client then needs a key from the start.
     An existing cluster ignores it."""
+    auth_file: Path | None = setting_field(None, Subject.COMMON)
+    """File with name/password of the first admin user, the same on all servers that create the
+    cluster. Every client then needs credentials from the start. An existing cluster ignores it."""
     bolt_advertise: str | None = setting_field(None, Subject.NETWORK)
     """Address at which drivers reach Bolt, for neo4j:// URLs. Default: --bolt-address; with
     0.0.0.0, its port at the host of --advertise."""
@@ -124,6 +130,8 @@ class _ProcessSettings(BaseSettings):
     """File that contains only the accepted secret."""
     admin_key: SecretStr | None = setting_field(None, Subject.SECURITY)
     """The first admin's API key itself. --admin-key-file takes precedence."""
+    auth: SecretStr | None = setting_field(None, Subject.SECURITY)
+    """The first admin user's name/password itself, or `none`. --auth-file takes precedence."""
     no_tls: bool = setting_field(False, Subject.SECURITY)
     """Listen beyond this machine without TLS, because a proxy or a private network encrypts. API
     keys and --cluster-secret are still required."""
@@ -177,6 +185,8 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_secrets = field_validator(*_SECRETS)(check_secret)
     _check_key_files = field_validator("admin_key_file", "primary_key_file")(check_key_file)
     _check_admin_key = field_validator("admin_key")(check_api_key)
+    _check_auth = field_validator("auth")(check_auth)
+    _check_auth_file = field_validator("auth_file")(check_auth_file)
     _check_primary = field_validator("primary_addresses")(check_urls)
     _check_zone = field_validator("zone")(check_zone)
     _check_targets = field_validator("backup_targets")(check_backup_targets)
@@ -307,6 +317,13 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         read = {name for name in _SECRETS if getattr(self, f"{name}_file")}
         return self.model_dump(exclude_unset=True, exclude_none=True, exclude=read)
 
+    @property
+    def first_user(self) -> tuple[str, str] | None:
+        """The name and password of the administrator with which a new cluster is founded."""
+        if self.auth_file is not None:
+            return parse_auth(read_secret(self.auth_file))
+        return None if self.auth is None else parse_auth(self.auth.get_secret_value())
+
     def cluster_config(self) -> ClusterConfig:
         """Build the configuration of the database core."""
         values = {setting.path: getattr(self, setting.name) for setting in CORE_SETTINGS}
@@ -321,6 +338,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         )
         if (key := _key_of(self.admin_key_file, self.admin_key)) is not None:
             values["keys.admin"] = sha256(key.encode()).digest()
+        values["keys.first_user"] = self.first_user
         return config_with(values)
 
 

@@ -9,6 +9,11 @@ from typing import Final
 
 from pydantic import SecretStr
 
+from cluster_core.common.passwords import (
+    PASSWORD_LENGTH_MAX,
+    PASSWORD_LENGTH_MIN,
+    USER_NAME_PATTERN,
+)
 from cluster_core.common.types import NODE_ID_PATTERN, ZONE_PATTERN, ZONE_RULE
 from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.archive.targets import canonical
@@ -18,6 +23,8 @@ __all__ = [
     "check_address",
     "check_addresses",
     "check_api_key",
+    "check_auth",
+    "check_auth_file",
     "check_backup_targets",
     "check_hosts",
     "check_import_dir",
@@ -30,6 +37,7 @@ __all__ = [
     "check_urls",
     "check_zone",
     "parse_address",
+    "parse_auth",
     "read_secret",
     "split_list",
 ]
@@ -69,6 +77,35 @@ def check_api_key(key: SecretStr | None) -> SecretStr | None:
     if key is not None:
         check_key(key.get_secret_value())
     return key
+
+
+def parse_auth(text: str) -> tuple[str, str] | None:
+    """Split ``name/password``; ``none`` means no user. An error never quotes the text."""
+    if text == "none":
+        return None
+    name, slash, password = text.partition("/")
+    if not (slash and re.fullmatch(USER_NAME_PATTERN, name)):
+        raise ValueError(
+            "must be none or name/password; a name has 1 to 64 letters, digits, dots, hyphens, "
+            "_, + or @"
+        )
+    if not PASSWORD_LENGTH_MIN <= len(password) <= PASSWORD_LENGTH_MAX:
+        raise ValueError(
+            f"the password must have {PASSWORD_LENGTH_MIN} to {PASSWORD_LENGTH_MAX} characters"
+        )
+    return name, password
+
+
+def check_auth(auth: SecretStr | None) -> SecretStr | None:
+    if auth is not None:
+        parse_auth(auth.get_secret_value())
+    return auth
+
+
+def check_auth_file(path: Path | None) -> Path | None:
+    if path is not None:
+        parse_auth(read_secret(path))
+    return path
 
 
 def split_list(value: object) -> object:

@@ -138,6 +138,7 @@ if TYPE_CHECKING:
         "not_found",
         "not_leader",
         "overloaded",
+        "password_change_required",
         "precondition_failed",
         "rate_limited",
         "read_only",

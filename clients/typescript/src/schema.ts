@@ -559,10 +559,11 @@ export interface paths {
         /**
          * Create an API key
          * @description A `reader` may read, query and subscribe to events. A `writer` may also write. An `admin` may
-         *     do everything.
+         *     do everything. With `databases`, the role holds only in those, and the key cannot administer the
+         *     cluster.
          *
-         *     The first key of a cluster must be an `admin` key that does not expire. From then on, requests
-         *     need a key.
+         *     In an open cluster the key must be an unlimited `admin` key that does not expire. From then on,
+         *     requests need credentials.
          */
         post: operations["create_key"];
         delete?: never;
@@ -585,7 +586,8 @@ export interface paths {
          * Revoke an API key
          * @description Within a second, every server refuses the key and closes its WebSockets.
          *
-         *     The last `admin` key that does not expire cannot be revoked (422).
+         *     The last `admin` key that does not expire cannot be revoked (422), unless an active user has
+         *     the role `admin`.
          */
         delete: operations["revoke_key"];
         options?: never;
@@ -1933,6 +1935,11 @@ export interface components {
             /** Expires At */
             expires_at: string | null;
             /**
+             * Databases
+             * @description Null means all.
+             */
+            databases?: string[] | null;
+            /**
              * Key
              * @description Send it as `Authorization: Bearer <key>`.
              */
@@ -2732,6 +2739,11 @@ export interface components {
             created_at: string;
             /** Expires At */
             expires_at: string | null;
+            /**
+             * Databases
+             * @description Null means all.
+             */
+            databases?: string[] | null;
         };
         /**
          * KeyRequest
@@ -2751,6 +2763,11 @@ export interface components {
              * @description RFC 3339 or a timestamp. Null means that the key never expires.
              */
             expires_at?: string | null;
+            /**
+             * Databases
+             * @description The only databases that the key may use. Null means all.
+             */
+            databases?: string[] | null;
         };
         /** @enum {string} */
         KeyRole: "reader" | "writer" | "admin";
@@ -3634,7 +3651,7 @@ export interface components {
             [key: string]: unknown;
         };
         /** @enum {string} */
-        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "constraint_violated" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "precondition_failed" | "rate_limited" | "read_only" | "storage_full" | "target_failed" | "terminated" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
+        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "constraint_violated" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "password_change_required" | "precondition_failed" | "rate_limited" | "read_only" | "storage_full" | "target_failed" | "terminated" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
         /**
          * @example {
          *       "age": 30,
@@ -3922,7 +3939,7 @@ export interface components {
             as_of?: string | null;
             /**
              * With Keys
-             * @description Also restore the backup's API keys. They are valid once the restore is done.
+             * @description Also restore the backup's API keys, users and roles. They are valid once the restore is done.
              * @default false
              */
             with_keys?: boolean;
@@ -5077,7 +5094,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -5709,6 +5726,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `too_large`: Too large */
             413: {
                 headers: {
@@ -6080,6 +6106,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `invalid_request`: The request is not valid */
             422: {
                 headers: {
@@ -6153,6 +6188,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -6383,6 +6427,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -6700,7 +6753,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -6798,7 +6851,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -6937,7 +6990,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7035,7 +7088,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7159,7 +7212,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7269,7 +7322,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7406,7 +7459,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7527,7 +7580,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7625,7 +7678,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7737,7 +7790,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7822,7 +7875,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -7916,7 +7969,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -8010,7 +8063,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -8108,7 +8161,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -8229,7 +8282,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -8318,7 +8371,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -8432,7 +8485,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -8530,6 +8583,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9146,6 +9208,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `not_found`: Not found */
             404: {
                 headers: {
@@ -9230,6 +9301,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9340,6 +9420,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `invalid_request`: The request is not valid */
             422: {
                 headers: {
@@ -9400,6 +9489,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9504,6 +9602,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `rate_limited`: Too many requests */
             429: {
                 headers: {
@@ -9536,6 +9643,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9594,6 +9710,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9664,6 +9789,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -9744,7 +9878,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -9854,7 +9988,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -9984,6 +10118,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `invalid_request`: The request is not valid */
             422: {
                 headers: {
@@ -10064,7 +10207,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -10176,6 +10319,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `invalid_request`: The request is not valid */
             422: {
                 headers: {
@@ -10236,6 +10388,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -10321,6 +10482,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description `not_found`: Not found */
             404: {
                 headers: {
@@ -10392,6 +10562,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -10481,7 +10660,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -10602,7 +10781,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -10691,7 +10870,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -10814,7 +10993,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -10908,7 +11087,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -10995,7 +11174,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -11095,7 +11274,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -11209,7 +11388,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -11319,7 +11498,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden */
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
                 headers: {
                     [name: string]: unknown;
@@ -11406,6 +11585,15 @@ export interface operations {
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };

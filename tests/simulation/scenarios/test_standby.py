@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from cluster_core.catalog.users import Users
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
@@ -20,7 +21,7 @@ from cluster_core.jobs.standby import protocol
 from cluster_core.scan.plan import Get
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import SIM_CONFIG, World, play
-from tests.simulation.schedules import sources, standby
+from tests.simulation.schedules import sources, standby, users
 from tests.simulation.schedules.backups import Archive, answers_in
 from tests.simulation.schedules.standby import caught_up, come_to, insist, standby_state_of
 from tests.simulation.schedules.steps import ask, create, execute, read, settle, update
@@ -159,6 +160,30 @@ def test_a_stalled_initial_copy_does_not_pin_history_forever(
     monkeypatch.setattr(protocol, "RENEW_EVERY_S", 1.0)
     config = replace(SIM_CONFIG, backup=replace(SIM_CONFIG.backup, lease_ms=4_000))
     play(0, in_pair(scenario), nodes=1, config=config)
+
+
+@pytest.mark.slow
+def test_users_roles_and_limited_keys_are_replicated_and_revoked() -> None:
+    shop = sha256(b"shop").digest()
+
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        source, follower = pair.first.nodes[0], pair.second.nodes[0]
+        await users.create(source, "root")
+        await _follow(pair)
+        assert follower.cluster.identify(None) is None
+        await users.create(source, "ada", "reader")
+        key = await source.ask(lambda c: c.create_key("shop", "writer", shop, databases=["shop"]))
+        await caught_up(pair.first, pair.second)
+        assert (await users.log_in(follower, "ada")).may("read", "neo4j")
+        assert set(follower.cluster.authenticate_key(shop).privileges) == {"shop"}
+        await users.administer(source, Users.drop_user, "ada")
+        await source.ask(lambda cluster: cluster.revoke_key(key.id))
+        await caught_up(pair.first, pair.second)
+        assert await users.log_in(follower, "ada") is None
+        assert follower.cluster.authenticate_key(shop) is None
+
+    play(0, in_pair(scenario), nodes=1, config=users.CHEAP_HASHES)
 
 
 @pytest.mark.slow

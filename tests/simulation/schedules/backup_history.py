@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.model.blocks import (
@@ -111,6 +112,7 @@ async def shelve(
     upto: Timestamp,
     rows: Sequence[Row],
     *keys: ArchivedKey,
+    accounts: Accounts = NO_ACCOUNTS,
 ) -> Manifest:
     """Write a backup of ``rows`` in small segments."""
     span = Span("past", after, upto)
@@ -131,6 +133,7 @@ async def shelve(
         rows=len(rows),
         indexes=INDEXES,
         api_keys=keys,
+        accounts=accounts,
     )
     await repository.begin(span)
     for name, packed in pages.items():

@@ -16,8 +16,10 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
+from cluster_core.catalog.credentials import Accounts, User
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.passwords import hash_password
 from cluster_core.common.ports import GATHERED
 from cluster_core.common.types import META_GROUP, Digest, Timestamp, group_of
 from cluster_core.errors import (
@@ -616,8 +618,12 @@ async def bring_api_keys(world: World, *, with_keys: bool = False) -> None:
     node, own, old = world.nodes[0], b"1" * 32, b"2" * 32
     await node.ask(lambda cluster: cluster.create_key("own", "admin", own))
     key = ArchivedKey("old", "admin", old.hex(), "2020-01-01T00:00:00Z")
-    await shelve(BackupRepository(world.target), None, first_of_ms(node.clock.wall_ms()), [], key)
+    accounts = Accounts(users=(User("ada", hash_password("ada's password", bytes(16), 1)),))
+    upto = first_of_ms(node.clock.wall_ms())
+    await shelve(BackupRepository(world.target), None, upto, [], key, accounts=accounts)
     await begin(node, with_keys=with_keys)
     await come_to(world, "done")
     names = {one.name for one in await node.ask(KotobaCluster.keys)}
     assert names == ({"own", "old"} if with_keys else {"own"}), "other keys are let in"
+    ada = await node.ask(lambda cluster: cluster.log_in("ada", "ada's password"))
+    assert (ada is not None) == with_keys, "other users are let in"

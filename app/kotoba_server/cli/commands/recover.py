@@ -220,11 +220,12 @@ def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
             "Part of a transaction or an edge may be lost; writes that were refused may be there."
         )
     if recovery_plan.decisions in ("damaged parts", "everything"):
-        yield "API keys and index definitions may be lost. A cluster without keys is open to all."
+        yield "API keys, users and indexes may be lost. A cluster without keys or users is open."
     if recovery_plan.decisions != "nothing":
         yield (
             "API keys that were revoked lately may let people in again: look at `kotoba keys list`."
         )
+        yield "So may dropped users, old passwords and revoked grants: look at SHOW USERS."
 
 
 def _table(partitions: Iterable[PartitionPlan]) -> Table:

@@ -41,7 +41,8 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
     if not as_json:
         console().print(f"restoring {_what(status)}")
         for key in status["api_keys"]:
-            console().print(f"  with the API key {key}, also if it was revoked since", markup=False)
+            what = key if key.startswith("user ") else f"API key {key}"
+            console().print(f"  with the {what}, also if it was revoked since", markup=False)
     _end(_watched(url, status), as_json=as_json)
 
 

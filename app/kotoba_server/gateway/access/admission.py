@@ -1,7 +1,7 @@
 """Request admission: authenticates, authorizes and rate-limits a request before its body is read.
 
-The result is kept in ``scope["state"]``: the ``identity``, the ``need``, and the slot that a read
-holds (``reads``).
+The result is kept in ``scope["state"]``: the ``identity``, the ``need``, the slot that a read holds
+(``reads``), and the privileges that its statements have ``used``.
 """
 
 from __future__ import annotations
@@ -13,18 +13,42 @@ from typing import Final, Literal
 from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope
 
-from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.common.activity import DATABASE
+from cluster_core.common.principals import Principal, Privilege
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
-from kotoba_server.gateway.access.authentication import Authenticator, identity_of
+from kotoba_server.gateway.access.authentication import (
+    Authenticator,
+    PasswordUnchecked,
+    identity_of,
+)
 from kotoba_server.gateway.access.rate_limits import RateLimits, TokenBucket
-from kotoba_server.gateway.access.roles import ADMIN, STATEMENTS, Need, RouteTable, require_role
+from kotoba_server.gateway.access.roles import STATEMENTS, Need, RouteTable, authorize
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Forbidden, RateLimited
 
-__all__ = ["Access"]
+__all__ = ["Access", "database_of", "require_still", "used_by"]
 
 _UNAUDITED: Final = nullcontext()
+
+
+def database_of(scope: Scope) -> str:
+    """Return the name of the database that a request addresses."""
+    name: str = scope.get("database", DATABASE)
+    return name
+
+
+def used_by(scope: Scope) -> set[tuple[Privilege, str]]:
+    """Return the privileges, with their databases, on which a request or transaction relies."""
+    used: set[tuple[Privilege, str]] = scope["state"].setdefault("used", set())
+    return used
+
+
+def require_still(identity: Principal, used: Iterable[tuple[Privilege, str]]) -> None:
+    """Raise Forbidden if a privilege on which a transaction relies has been revoked."""
+    for privilege, database in used:
+        if not identity.may(privilege, database):
+            raise Forbidden(f"The privilege {privilege} on database {database} has been revoked")
 
 
 class Access:
@@ -46,21 +70,33 @@ class Access:
         self._routes = RouteTable(routes)
         self._limits = RateLimits(database.config.limits)
 
-    def admit(self, scope: Scope, need: Need | None = None) -> ApiKey:
+    def admit(self, scope: Scope, need: Need | None = None) -> Principal:
         """Admit a request and store its identity in the scope. Call :meth:`leave` when it ends.
 
         Pass ``need`` to skip the route lookup. Raises Unauthorized, Forbidden, RateLimited, or
-        Unavailable if this server's copy of the keys is too stale. Takes 3 to 4 µs.
+        Unavailable if this server's copy of the keys is too stale. After PasswordUnchecked, call
+        :meth:`log_in` and try again. Takes 3 to 4 µs.
         """
         need = need or self._routes.need_of(scope)
-        identity = self._authenticator.identify(scope, need)
         state = scope.setdefault("state", {})
-        state["identity"] = identity
+        identity = state["identity"] = self._authenticator.identify(scope, need)
         state["need"] = need
-        require_role(identity, need)
+        authorize(identity, need, database_of(scope))
         if identity.id:
             self._count(identity, scope, need)
         return identity
+
+    async def log_in(self, scope: Scope, need: Need | None = None) -> None:
+        """Check a request's password. Raises Unauthorized, LoginThrottled or Overloaded."""
+        await self._authenticator.log_in(scope, need or self._routes.need_of(scope))
+
+    async def log_in_and_admit(self, scope: Scope, need: Need | None = None) -> Principal:
+        """Like :meth:`admit`, but check a password if the request has one."""
+        try:
+            return self.admit(scope, need)
+        except PasswordUnchecked:
+            await self.log_in(scope, need)
+        return self.admit(scope, need)
 
     def admit_more(self, scope: Scope) -> None:
         """Admit another statement of a transaction that already holds a read slot."""
@@ -75,17 +111,19 @@ class Access:
 
         Raises Forbidden.
         """
-        need = STATEMENTS[kind]
+        need, database = STATEMENTS[kind], database_of(scope)
         try:
-            require_role(identity_of(scope), need)
+            authorize(identity_of(scope), need, database)
         except Forbidden as error:
             self.audit.note_refusal(scope, error)
             raise
         scope["state"]["need"] = need
-        return self.audit.statement(scope) if need is ADMIN else _UNAUDITED
+        used_by(scope).update((privilege, database) for privilege in need.privileges)
+        return self.audit.statement(scope) if need.role == "admin" else _UNAUDITED
 
     def leave(self, scope: Scope) -> None:
-        """Release the read slot of a finished request."""
+        """Release the read slot of a finished request or transaction."""
+        scope["state"].pop("used", None)
         reads = scope["state"].pop("reads", None)
         if reads is not None:
             reads.leave()
@@ -123,22 +161,26 @@ class Access:
             self._limits.usage_of(identity).bytes.spend(size)
 
     def check(self, scope: Scope) -> None:
-        """Repeat authentication and the role check for a long-running request. Takes 2 µs."""
-        need = scope["state"]["need"]
-        require_role(self._authenticator.identify(scope, need), need)
+        """Repeat authentication and authorization for a long-running request. Takes 2 µs."""
+        state = scope["state"]
+        need = state["need"]
+        identity = self._authenticator.identify(scope, need)
+        if identity is not state["identity"]:  # a principal is immutable
+            authorize(identity, need, database_of(scope))
+            require_still(identity, state.get("used", ()))
+            state["identity"] = identity
 
     def lacks_key(self, scope: Scope) -> bool:
         """Return True if the route requires a key and the headers contain none."""
         return self._authenticator.lacks_key(scope, self._routes.need_of(scope))
 
-    def subscribing(self, identity: ApiKey) -> AbstractContextManager[None]:
+    def subscribing(self, identity: Principal) -> AbstractContextManager[None]:
         """Hold one of the key's subscriber slots. Raises RateLimited."""
         return self._limits.usage_of(identity).subscribers.held() if identity.id else nullcontext()
 
     def principal(self, scope: Scope, idempotency_key: str | None) -> str:
         """Return the principal that scopes idempotency keys.
 
-        It is the name of the API key, so a retry with a rotated key counts as the same request.
         Raises RateLimited if the key has created too many idempotency records.
         """
         identity = identity_of(scope)
@@ -148,9 +190,9 @@ class Access:
             except RateLimited as error:
                 self.audit.note_refusal(scope, error)
                 raise
-        return identity.name
+        return identity.idempotency_scope
 
-    def _count(self, identity: ApiKey, scope: Scope, need: Need) -> None:
+    def _count(self, identity: Principal, scope: Scope, need: Need) -> None:
         usage = self._limits.usage_of(identity)
         is_read = need.role == "reader" and scope["type"] != "websocket"
         if is_read:

@@ -7,11 +7,10 @@ from contextlib import contextmanager
 
 from starlette.types import Message, Scope, Send
 
-from cluster_core.catalog.api_keys import ApiKey
-from cluster_core.errors import KotobaError, OutcomeUnknown
+from cluster_core.common.principals import Principal
+from cluster_core.errors import KotobaError, LoginThrottled, OutcomeUnknown
 from kotoba_server.audit import AuditLog
-from kotoba_server.gateway.access.authentication import VISITOR, identity_of
-from kotoba_server.gateway.access.roles import ADMIN
+from kotoba_server.gateway.access.authentication import VISITOR, PasswordUnchecked, identity_of
 from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized
 
 __all__ = ["Auditor"]
@@ -34,14 +33,15 @@ class Auditor:
 
     def note_refusal(self, scope: Scope, error: Exception) -> None:
         """Record ``error`` if it is a refusal by authentication, role or rate limit."""
-        if isinstance(error, Unauthorized | Forbidden | RateLimited):
-            identity: ApiKey = scope.get("state", {}).get("identity", VISITOR)
+        is_refusal = isinstance(error, Unauthorized | Forbidden | RateLimited | LoginThrottled)
+        if is_refusal and not isinstance(error, PasswordUnchecked):
+            identity: Principal = scope.get("state", {}).get("identity", VISITOR)
             self._log.refused(scope, error.code, identity.id)
 
     def audited(self, scope: Scope, send: Send) -> Send:
         """Wrap ``send`` to record the response status if the route requires an admin."""
         state = scope["state"]
-        if state["need"] is not ADMIN:
+        if state["need"].role != "admin":
             return send
 
         async def send_and_note(message: Message) -> None:

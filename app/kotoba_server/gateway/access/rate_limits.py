@@ -1,4 +1,4 @@
-"""Rate limits and concurrency limits for each API key. Every server enforces them separately."""
+"""Rate limits and concurrency limits for each API key and user. Each server enforces its own."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from math import ceil
 from time import monotonic
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.api_keys import ApiKey
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.principals import Principal
 from kotoba_server.gateway.problems import RateLimited
 
 __all__ = ["KeyUsage", "RateLimits"]
@@ -19,13 +19,13 @@ IDEMPOTENCY_S: Final = 3_600
 
 
 class RateLimits:
-    """Tracks the usage of every API key that this server has seen."""
+    """Tracks the usage of every API key and user that this server has seen."""
 
     def __init__(self, limits: LimitConfig) -> None:
         self._limits = limits
         self._usages: dict[str, KeyUsage] = {}
 
-    def usage_of(self, identity: ApiKey) -> KeyUsage:
+    def usage_of(self, identity: Principal) -> KeyUsage:
         usage = self._usages.get(identity.id)
         if usage is None:
             limits = self._limits
@@ -103,7 +103,7 @@ class ConcurrencyLimit:
 
 
 class KeyUsage(NamedTuple):
-    """The limits of one API key on this server."""
+    """The limits of one API key or user on this server."""
 
     requests: TokenBucket
     bytes: TokenBucket
@@ -113,7 +113,9 @@ class KeyUsage(NamedTuple):
 
 
 def _limited(name: str, limit: int, retry_after_s: int) -> RateLimited:
-    error = RateLimited(f"This API key has reached a limit of this server: {limit} ({name})")
+    error = RateLimited(
+        f"This API key or user has reached a limit of this server: {limit} ({name})"
+    )
     error.extra.update(limit=limit, name=name)
     error.retry_after_s = max(1, retry_after_s)
     return error

@@ -1,4 +1,4 @@
-"""Role-based authorization: the table of routes and the role that each requires.
+"""Authorization: the table of routes and what each requires of a principal.
 
 A route that is missing from the table is refused, even for an admin.
 """
@@ -13,8 +13,9 @@ from starlette.convertors import StringConvertor, register_url_convertor
 from starlette.routing import BaseRoute, Match, Mount, compile_path
 from starlette.types import Scope
 
-from cluster_core.catalog.api_keys import ApiKey, Role
-from kotoba_server.gateway.problems import Forbidden
+from cluster_core.catalog.api_keys import Role
+from cluster_core.common.principals import ALL_DATABASES, Principal, Privilege
+from cluster_core.errors import Forbidden, PasswordChangeRequired
 
 __all__ = [
     "ADMIN",
@@ -22,13 +23,12 @@ __all__ = [
     "READ",
     "ROLES",
     "ROUTES",
+    "SIGNED_IN",
     "STATEMENTS",
     "Need",
     "RouteTable",
-    "require_role",
+    "authorize",
 ]
-
-_RANK: Final[dict[Role, int]] = {"reader": 0, "writer": 1, "admin": 2}
 
 WEBSOCKET: Final = "WEBSOCKET"
 """Stands for the method of a WebSocket request."""
@@ -48,9 +48,12 @@ register_url_convertor("text", _AnyText())
 
 
 class Need(NamedTuple):
-    """The access requirement of a route: the lowest role allowed, or None if no key is needed."""
+    """The access requirement of a route."""
 
     role: Role | None
+    """The lowest role of an API key that meets it, or None if the route is public."""
+    privileges: tuple[Privilege, ...] = ()
+    """Required on the request's database."""
     may_be_old: bool = False
     """Serve the route even if this server's copy of the keys is too stale to rule out a revocation.
     An isolated server must still be able to report its state.
@@ -59,9 +62,16 @@ class Need(NamedTuple):
 
 OPEN: Final = Need(None)
 WATCH: Final = Need("reader", may_be_old=True)
-READ: Final = Need("reader")
-WRITE: Final = Need("writer")
+"""Met by every user and key, because clients find the servers through the status."""
+WATCH_DATABASE: Final = Need("reader", ("access",), may_be_old=True)
+WATCH_OWN: Final = Need("reader")
+SIGNED_IN: Final = Need("reader")
+"""Met even by a user who must change the password. Each statement is authorized separately."""
+READ: Final = Need("reader", ("read",))
+WRITE: Final = Need("writer", ("write",))
+SCHEMA: Final = Need("admin", ("index", "constraint"))
 ADMIN: Final = Need("admin")
+"""Administration of the cluster."""
 
 ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/livez"): OPEN,
@@ -81,9 +91,9 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/v1/issues"): WATCH,
     ("GET", "/v1/members"): WATCH,
     ("GET", "/v1/rebalance"): WATCH,
-    ("GET", "/v1/distribution"): WATCH,
+    ("GET", "/v1/distribution"): WATCH_DATABASE,
     ("GET", "/v1/partitions"): WATCH,
-    ("GET", "/v1/partitions/of"): WATCH,
+    ("GET", "/v1/partitions/of"): WATCH_DATABASE,
     ("GET", "/v1/partitions/{partition}"): WATCH,
     ("GET", "/v1/nodes/{cid}"): READ,
     ("GET", "/v1/nodes/{cid}/edges"): READ,
@@ -94,11 +104,11 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/query"): READ,
     ("POST", "/v1/query/explain"): READ,
     ("POST", "/v1/search"): READ,
-    ("POST", "/v1/cypher"): READ,  # the statement may require more
-    ("GET", "/v1/cypher/transactions"): READ,  # only an admin reaches those of other keys
-    ("POST", "/v1/cypher/transactions"): READ,
-    ("POST", "/v1/cypher/transactions/{id}/commit"): READ,  # its statements were authorized
-    ("DELETE", "/v1/cypher/transactions/{id}"): READ,
+    ("POST", "/v1/cypher"): SIGNED_IN,
+    ("GET", "/v1/cypher/transactions"): WATCH_OWN,  # only an admin reaches those of others
+    ("POST", "/v1/cypher/transactions"): SIGNED_IN,
+    ("POST", "/v1/cypher/transactions/{id}/commit"): SIGNED_IN,
+    ("DELETE", "/v1/cypher/transactions/{id}"): SIGNED_IN,
     ("GET", "/v1/indexes"): READ,
     (WEBSOCKET, "/v1/events"): READ,
     ("POST", "/v1/operations"): WRITE,
@@ -106,8 +116,8 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/transactions"): WRITE,
     ("DELETE", "/v1/nodes"): WRITE,
     ("DELETE", "/v1/edges"): WRITE,
-    ("POST", "/v1/indexes"): ADMIN,
-    ("DELETE", "/v1/indexes/{label:text}/{property:text}"): ADMIN,
+    ("POST", "/v1/indexes"): SCHEMA,
+    ("DELETE", "/v1/indexes/{label:text}/{property:text}"): SCHEMA,
     ("DELETE", "/v1/members/{node_id}"): ADMIN,
     ("PATCH", "/v1/members/{node_id}"): ADMIN,
     ("POST", "/v1/rebalance"): ADMIN,
@@ -139,7 +149,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("DELETE", "/v1/keys/{id}"): ADMIN,
 }
 
-STATEMENTS: Final = {"read": READ, "load": WRITE, "write": WRITE, "schema": ADMIN}
+STATEMENTS: Final = {"read": READ, "load": WRITE, "write": WRITE, "schema": SCHEMA}
 
 ROLES: Final = {
     (method, re.sub(":[a-z]+}", "}", path)): need.role for (method, path), need in ROUTES.items()
@@ -184,11 +194,24 @@ class RouteTable:
         return WATCH  # a 404 also requires a key
 
 
-def require_role(identity: ApiKey, need: Need) -> None:
-    if need.role is not None and _RANK[identity.role] < _RANK[need.role]:
-        raise Forbidden(
-            f"This request requires the role {need.role}; your API key has the role {identity.role}"
-        )
+def authorize(identity: Principal, need: Need, database: str) -> None:
+    """Raise Forbidden unless ``identity`` meets ``need`` in ``database``."""
+    if identity.must_change_password and need is not SIGNED_IN:
+        raise PasswordChangeRequired
+    if need is ADMIN and not identity.is_admin:
+        raise _refusal(identity, "admin", "the role admin")
+    for privilege in need.privileges:
+        if not identity.may(privilege, database):
+            raise _refusal(identity, need.role, f"the privilege {privilege} on database {database}")
+
+
+def _refusal(identity: Principal, role: Role | None, lacking: str) -> Forbidden:
+    if identity.is_user:
+        return Forbidden(f"This request requires {lacking}, which user '{identity.name}' lacks")
+    has = f"your API key has the role {identity.roles[0]}"
+    if ALL_DATABASES in identity.privileges:
+        return Forbidden(f"This request requires the role {role}; {has}")
+    return Forbidden(f"This request requires {lacking}; {has}, and is limited to databases")
 
 
 def _path_of(scope: Scope) -> str:

@@ -1,9 +1,9 @@
 """WebSocket authentication.
 
-The API key comes in the Authorization header or, because browsers cannot set that, in the first
-message: ``{"key": "…"}``. It is never accepted in the URL, which ends up in logs. The key is
-checked periodically while the socket is open. Revocation closes the socket with 4000 + the HTTP
-status.
+Credentials come in the Authorization header or, because browsers cannot set that, in the first
+message: ``{"key": "…"}`` or ``{"user": "…", "password": "…"}``. They are never accepted in the URL,
+which ends up in logs. They are checked periodically while the socket is open. Revocation closes the
+socket with 4000 + the HTTP status.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
+from kotoba_server.gateway.access.authentication import basic_authorization
 from kotoba_server.gateway.access.origin_checks import OriginChecks
 from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_response
 
@@ -33,16 +34,18 @@ REASON_BYTES_MAX: Final = 123
 async def serve_socket(
     app: ASGIApp, origins: OriginChecks, access: Access, scope: Scope, receive: Receive, send: Send
 ) -> None:
-    """Let ``app`` serve the socket for as long as its key is valid."""
+    """Let ``app`` serve the socket for as long as its credentials are valid."""
     connect = await receive()
     can_respond = "websocket.http.response" in scope.get("extensions", {})
     socket = _Socket(connect, receive, send, can_respond=can_respond)
     try:
         origins.check(scope)
         if access.lacks_key(scope):
-            key = await socket.first_message()
-            scope = {**scope, "headers": [*scope["headers"], (b"authorization", b"Bearer " + key)]}
-        with access.subscribing(access.admit(scope)):
+            given = (b"authorization", await socket.first_message())
+            # Unlike a header, a message is never added by the browser, so its origin is harmless.
+            others = (header for header in scope["headers"] if header[0] != b"origin")
+            scope = {**scope, "headers": [*others, given]}
+        with access.subscribing(await access.log_in_and_admit(scope)):
             if lasts := scope.get("lasts"):
                 lasts()
             await _while_admitted(app(scope, socket.receive, socket.send), access, scope)
@@ -54,7 +57,7 @@ async def serve_socket(
 
 
 async def _while_admitted(serving: Any, access: Access, scope: Scope) -> None:
-    """Run ``serving``. Cancel it and raise the access error once the key is no longer valid."""
+    """Run ``serving``. Cancel it and raise the access error once access is revoked."""
     task = asyncio.ensure_future(serving)
     try:
         while not (await asyncio.wait([task], timeout=LOOK_EVERY_S))[0]:
@@ -100,7 +103,7 @@ class _Socket:
         await self._send(message)
 
     async def first_message(self) -> bytes:
-        """Read the API key from the first message. Raises Unauthorized if it has none."""
+        """Return the first message's credentials as an Authorization header, or raise."""
         await self.send({"type": "websocket.accept"})
         try:
             async with asyncio.timeout(FIRST_MESSAGE_S):
@@ -114,10 +117,14 @@ class _Socket:
         text = message.get("text") or ""
         try:
             document = orjson.loads(text if len(text) <= FIRST_MESSAGE_BYTES_MAX else "")
+            if isinstance(password := document.get("password"), str):
+                return basic_authorization(document["user"], password)
             key: bytes = document["key"].encode()
         except (ValueError, TypeError, KeyError, AttributeError):
-            raise Unauthorized('The first message must be {"key": "…"}') from None
-        return key
+            raise Unauthorized(
+                'The first message must be {"key": "…"} or {"user": "…", "password": "…"}'
+            ) from None
+        return b"Bearer " + key
 
     async def refuse(self, error: KotobaError) -> None:
         """Report ``error`` as an HTTP response before the handshake, or as a close code after

@@ -251,7 +251,7 @@ def index_json(index: IndexStatus) -> dict[str, Any]:
     return document | {"since": since, "properties": properties, "twins": twins}
 
 
-def key_json(key: ApiKey) -> dict[str, Any]:
+def key_json(key: ApiKey, databases: Sequence[str] | None = None) -> dict[str, Any]:
     """Render an API key without its hash, which is never disclosed."""
     return {
         "id": key.id,
@@ -259,6 +259,7 @@ def key_json(key: ApiKey) -> dict[str, Any]:
         "role": key.role,
         "created_at": rfc3339(key.created_at),
         "expires_at": None if key.expires_at is None else rfc3339(key.expires_at),
+        "databases": databases,
     }
 
 

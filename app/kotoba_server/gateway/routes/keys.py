@@ -41,20 +41,23 @@ async def create_key(
     database: ServedDatabase,
 ) -> Response:
     """A `reader` may read, query and subscribe to events. A `writer` may also write. An `admin` may
-    do everything.
+    do everything. With `databases`, the role holds only in those, and the key cannot administer the
+    cluster.
 
-    The first key of a cluster must be an `admin` key that does not expire. From then on, requests
-    need a key.
+    In an open cluster the key must be an unlimited `admin` key that does not expire. From then on,
+    requests need credentials.
     """
     expires = request.expires_at
     secret = new_key()
+    names = request.databases and sorted({name.lower() for name in request.databases})
     key = await database.create_key(
         request.name,
         request.role,
         digest_of(secret),
         expires_at=None if expires is None else parse_timestamp(expires, where="expires_at"),
+        databases=names,
     )
-    return to_fastapi(json_response({**key_json(key), "key": secret}, status=201))
+    return to_fastapi(json_response({**key_json(key, names), "key": secret}, status=201))
 
 
 @router.get(
@@ -66,8 +69,8 @@ async def create_key(
 )
 async def get_keys(database: ServedDatabase) -> Response:
     """Lists all keys that have not been revoked, including expired ones."""
-    keys = await database.keys()
-    return to_fastapi(json_response({"keys": [key_json(key) for key in keys]}))
+    keys, limits = await database.keys(), await database.key_databases()
+    return to_fastapi(json_response({"keys": [key_json(key, limits.get(key.id)) for key in keys]}))
 
 
 @router.delete(
@@ -82,6 +85,8 @@ async def revoke_key(
 ) -> Response:
     """Within a second, every server refuses the key and closes its WebSockets.
 
-    The last `admin` key that does not expire cannot be revoked (422).
+    The last `admin` key that does not expire cannot be revoked (422), unless an active user has
+    the role `admin`.
     """
-    return to_fastapi(json_response(key_json(await database.revoke_key(id))))
+    limits = await database.key_databases()
+    return to_fastapi(json_response(key_json(await database.revoke_key(id), limits.get(id))))

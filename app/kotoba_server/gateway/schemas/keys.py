@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import Field
 from typing_extensions import TypeAliasType
 
-from cluster_core.catalog.api_keys import KEY_NAME_PATTERN
+from cluster_core.catalog.api_keys import KEY_DATABASES_MAX, KEY_NAME_PATTERN
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.values import (
     InstantText,
@@ -46,6 +46,14 @@ class KeyRequest(RequestModel):
         PastTimeText | None,
         Field(description="RFC 3339 or a timestamp. Null means that the key never expires."),
     ] = None
+    databases: Annotated[
+        list[Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$")]] | None,
+        Field(
+            min_length=1,
+            max_length=KEY_DATABASES_MAX,
+            description="The only databases that the key may use. Null means all.",
+        ),
+    ] = None
 
 
 class Key(ResponseModel):
@@ -58,6 +66,7 @@ class Key(ResponseModel):
     role: KeyRole
     created_at: InstantText
     expires_at: InstantText | None
+    databases: Annotated[list[str] | None, Field(description="Null means all.")] = None
 
 
 class CreatedKey(Key):
@@ -77,9 +86,12 @@ EXAMPLES: Final[dict[str, Any]] = {
 
 def document_access(document: dict[str, Any], roles: Mapping[tuple[str, str], str | None]) -> None:
     """Add the security scheme to an OpenAPI document, and the role that each route requires."""
-    document["components"]["securitySchemes"] = {"ApiKey": {"type": "http", "scheme": "bearer"}}
-    document["security"] = [{"ApiKey": []}, {}]  # the second is for a cluster without keys
-    refusals = problems("unauthorized", "forbidden", "rate_limited")
+    document["components"]["securitySchemes"] = {
+        "ApiKey": {"type": "http", "scheme": "bearer"},
+        "Password": {"type": "http", "scheme": "basic"},
+    }
+    document["security"] = [{"ApiKey": []}, {"Password": []}, {}]  # the last is for an open cluster
+    refusals = problems("unauthorized", "forbidden", "password_change_required", "rate_limited")
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
             role = roles[method.upper(), path]
@@ -88,5 +100,4 @@ def document_access(document: dict[str, Any], roles: Mapping[tuple[str, str], st
                 continue
             operation["x-kotoba-role"] = role
             for status, response in refusals.items():
-                if role != "reader" or status != 403:
-                    operation["responses"].setdefault(str(status), response)
+                operation["responses"].setdefault(str(status), response)

@@ -53,7 +53,8 @@ class RestoreRequest(RequestModel):
     with_keys: Annotated[
         bool,
         Field(
-            description="Also restore the backup's API keys. They are valid once the restore is "
+            description="Also restore the backup's API keys, users and roles. They are valid once "
+            "the restore is "
             "done."
         ),
     ] = False

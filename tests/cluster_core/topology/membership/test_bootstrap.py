@@ -11,6 +11,7 @@ from msgspec import ValidationError, structs
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, KeyConfig, MembershipConfig
+from cluster_core.common.passwords import FirstUser, hash_password
 from cluster_core.common.ports import Protocols
 from cluster_core.errors import (
     InvalidRequest,
@@ -509,6 +510,29 @@ def test_the_admin_key_is_part_of_the_initial_cluster() -> None:
         if name not in nodes.founded:
             nodes.turn(name)
     assert {initial_cluster.admin_key for initial_cluster in nodes.founded.values()} == {b"1" * 32}
+
+
+@pytest.mark.parametrize(
+    "of_b", [("root", "password"), ("root", "other"), ("ada", "password"), None]
+)
+def test_servers_form_a_cluster_only_with_the_same_first_user(of_b: tuple[str, str] | None) -> None:
+    given = {"a": ("root", "password"), "b": of_b}
+    configs = {name: replace(CONFIG, keys=KeyConfig(first_user=given[name])) for name in given}
+    nodes = Nodes({"a": "b", "b": "a"}, configs)
+    for name, machine in nodes.machines.items():
+        assert isinstance(nodes.turn(name), Wait)
+        if (salt := machine.wanted_salt) is not None:
+            machine.on_hashed(hash_password(given[name][1], salt, 1))
+    if of_b != given["a"]:
+        assert all("the same KOTOBA_AUTH" in said for said in nodes.problems().values())
+        return
+    for name in "abab":
+        if name not in nodes.founded:
+            nodes.turn(name)
+    founded = nodes.founded["a"]
+    assert founded == nodes.founded["b"]
+    salt = bytes.fromhex(founded.cluster_id)
+    assert founded.first_user == FirstUser("root", hash_password("password", salt, 1))
 
 
 @pytest.mark.parametrize("name", ["..", "a/b", ".hidden", "-x", "", "a\n", "a" * 65])

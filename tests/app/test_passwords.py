@@ -1,0 +1,170 @@
+"""Tests of passwords and privileges over HTTP, WebSocket and Bolt, and of KOTOBA_AUTH."""
+
+from __future__ import annotations
+
+import json
+import logging
+from contextlib import asynccontextmanager
+
+import httpx
+import pytest
+from neo4j import AsyncGraphDatabase
+from neo4j.exceptions import AuthError, ClientError
+from websockets.asyncio.client import connect
+
+from cluster_core.common.deadlines import within
+from kotoba_server.client_settings import SettingError
+from kotoba_server.daemon.exposure import missing_defences
+from kotoba_server.settings import NodeSettings, load_settings
+from kotoba_server.settings.listing import listed_settings
+from tests.cluster_core.catalog.test_users import PASSWORD, create
+from tests.fuzz.runs import KEY, serving
+
+pytestmark = pytest.mark.slow
+
+ADA = ("ada", PASSWORD)
+NODE = {"op": "create_node", "labels": ["A"]}
+COUNT = {"query": {"kind": "count", "of": "nodes"}}
+
+
+@asynccontextmanager
+async def as_ada(*roles, **options):
+    async with serving(keys=True) as (cluster, address):
+        await create(cluster, "ada", *roles, **options)
+        async with httpx.AsyncClient(base_url=f"http://{address}", auth=ADA, timeout=60) as http:
+            yield cluster, http
+
+
+def driver_of(cluster, auth):
+    return AsyncGraphDatabase.driver(f"bolt://{cluster.bolt_addresses()[0]}", auth=auth)
+
+
+async def test_http_basic_is_authorized_by_privileges_and_audited_by_name(caplog):
+    caplog.set_level(logging.INFO, "kotoba.audit")
+    async with as_ada() as (cluster, http):
+
+        async def statuses():
+            return [
+                (await http.get("/v1/status")).status_code,
+                (await http.post("/v1/query", json=COUNT)).status_code,
+                (await http.post("/v1/operations", json=NODE)).status_code,
+                (await http.get("/v1/keys")).status_code,
+            ]
+
+        assert await statuses() == [200, 403, 403, 403]
+        for role, expected in (
+            ("reader", [200, 200, 403, 403]),
+            ("architect", [200, 200, 201, 403]),
+            ("admin", [200, 200, 201, 200]),
+        ):
+            await cluster.node.users.grant_roles([role], ["ada"], within(60))
+            assert await statuses() == expected
+        wrong = await http.get("/v1/status", auth=("ada", "not the password"))
+        assert (wrong.status_code, wrong.headers["www-authenticate"][:6]) == (401, "Bearer")
+        assert (await http.get("/v1/keys", auth=("anybody", KEY))).status_code == 200
+    lines = [vars(record) for record in caplog.records if record.name == "kotoba.audit"]
+    assert {line.get("user") for line in lines} == {"ada", None}
+    assert "password" not in str([line["outcome"] for line in lines]) + caplog.text
+
+
+async def test_basic_credentials_are_refused_from_a_page_on_another_port():
+    async with as_ada("editor") as (_, http):
+        own = str(http.base_url).rstrip("/")
+        for origin, status in (("http://127.0.0.1:1", 403), (own, 201)):
+            response = await http.post("/v1/operations", json=NODE, headers={"origin": origin})
+            assert response.status_code == status
+
+
+async def test_a_user_and_a_key_of_one_name_share_no_idempotency_keys_or_transactions():
+    async with as_ada("admin") as (_, http):
+        key = (await http.post("/v1/keys", json={"name": "ada", "role": "writer"})).json()["key"]
+        headers = {"idempotency-key": "same"}
+        made = [
+            (await http.post("/v1/operations", json=NODE, headers=headers, auth=auth)).json()["cid"]
+            for auth in (ADA, ("ada", key), ADA)
+        ]
+        assert made[0] == made[2] != made[1]
+        begun = (await http.post("/v1/cypher/transactions", json={})).json()["id"]
+        commit = f"/v1/cypher/transactions/{begun}/commit"
+        assert (await http.post(commit, json={}, auth=("ada", key))).status_code == 404
+
+
+async def test_a_limited_key_reaches_only_its_databases():
+    async with as_ada("admin") as (_, http):
+        for database, status in (("Neo4j", 201), ("shop", 403)):
+            body = {"name": "app", "role": "admin", "databases": [database]}
+            key = (await http.post("/v1/keys", json=body)).json()
+            assert key["databases"] == [database.lower()]
+            auth = ("", key["key"])
+            assert (await http.post("/v1/operations", json=NODE, auth=auth)).status_code == status
+            assert (await http.get("/v1/keys", auth=auth)).status_code == 403
+        listed = (await http.get("/v1/keys")).json()["keys"]
+        assert [key["databases"] for key in listed] == [None, ["neo4j"], ["shop"]]
+
+
+async def test_an_open_transaction_cannot_commit_after_its_privilege_is_revoked():
+    async with as_ada("reader", "editor") as (cluster, http), driver_of(cluster, ADA) as driver:
+        begun = (await http.post("/v1/cypher/transactions", json={})).json()["id"]
+        async with driver.session() as session:
+            transaction = await session.begin_transaction()
+            for statement in ("CREATE ()", "RETURN 1"):
+                await (await transaction.run(statement)).consume()
+                body = {"statement": statement, "transaction": begun}
+                assert (await http.post("/v1/cypher", json=body)).status_code == 200
+            await cluster.node.users.revoke_roles(["editor"], ["ada"], within(60))
+            with pytest.raises(ClientError, match=r"Security\.Forbidden"):
+                await transaction.commit()
+        commit = await http.post(f"/v1/cypher/transactions/{begun}/commit", json={})
+        assert commit.status_code == 403
+
+
+async def test_a_new_password_ends_connections_and_websockets():
+    async with as_ada("reader") as (cluster, http), driver_of(cluster, ADA) as driver:
+        await driver.execute_query("RETURN 1")
+        async with connect(f"ws://{http.base_url.netloc.decode()}/v1/events") as socket:
+            await socket.send(json.dumps({"user": "ada", "password": PASSWORD}))
+            await socket.recv()
+            await cluster.node.users.alter_user("ada", within(60), password="another password")
+            await socket.wait_closed()
+            assert socket.close_code == 4401
+        with pytest.raises(AuthError):
+            await driver.execute_query("RETURN 1")
+
+
+async def test_a_required_password_change_is_reported_as_neo4j_does():
+    async with as_ada("admin", must_change_password=True) as (cluster, http):
+        assert (await http.get("/v1/status")).json()["code"] == "password_change_required"
+        async with driver_of(cluster, ADA) as driver:
+            await driver.verify_connectivity()
+            with pytest.raises(ClientError, match=r"Security\.CredentialsExpired"):
+                await driver.execute_query("RETURN 1")
+
+
+async def test_a_connection_to_an_open_cluster_proves_its_password_once_that_closes():
+    async with (
+        serving(keys=False) as (cluster, _),
+        driver_of(cluster, ADA) as right,
+        driver_of(cluster, ("ada", "no")) as wrong,
+    ):
+        for driver in (right, wrong):
+            await driver.execute_query("RETURN 1")
+        await create(cluster, "ada")
+        await right.execute_query("RETURN 1")
+        with pytest.raises(AuthError):
+            await wrong.execute_query("RETURN 1")
+
+
+def test_the_first_user_comes_from_a_variable_or_file_and_is_never_shown(monkeypatch, tmp_path):
+    monkeypatch.setenv("KOTOBA_AUTH", "ada/secret/words")
+    settings = load_settings(NodeSettings, {})
+    config = settings.cluster_config()
+    assert config.keys.first_user == ("ada", "secret/words")
+    assert "secret/words" not in f"{settings!r} {config!r} {listed_settings(settings)}"
+    assert any("--tls-cert" in missing for missing in missing_defences(settings))
+    (tmp_path / "auth").write_text("none\n")
+    assert load_settings(NodeSettings, {"auth_file": tmp_path / "auth"}).first_user is None
+    for text in ("secret-words", "ada/secret", "a b/secret-words"):
+        monkeypatch.setenv("KOTOBA_AUTH", text)
+        with pytest.raises(SettingError, match="KOTOBA_AUTH") as raised:
+            load_settings(NodeSettings, {})
+        assert "secret" not in str(raised.value)

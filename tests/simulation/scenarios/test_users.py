@@ -1,0 +1,63 @@
+"""Tests of users under faults: founding, revocation, and the last administrator."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.logins import Logins
+from tests.simulation.harness.world import World, play
+from tests.simulation.mutants.hunt import Everywhere, Mutant, hunt
+from tests.simulation.schedules import users
+from tests.simulation.schedules.steps import settle
+
+pytestmark = pytest.mark.simulation
+
+
+def test_founders_agree_on_the_first_user() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world, 1)
+        for node in world.nodes:
+            assert node.cluster.authenticate_key(None) is None
+            assert (await users.log_in(node, "root")).is_admin
+
+    play(0, scenario, config=users.FOUNDED)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_revocation_reaches_sessions_and_cached_passwords_under_faults(seed: int) -> None:
+    play(seed, users.revoke_under_faults, config=users.FOUNDED)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_concurrent_removal_of_the_last_admin_user_and_key_keeps_one(seed: int) -> None:
+    play(seed, users.remove_both_administrators, config=users.FOUNDED)
+
+
+def sessions_outlast_their_password(patch: pytest.MonkeyPatch) -> None:
+    def renew(self, principal, *, may_be_old=False):
+        return self._table.principals(may_be_old=may_be_old).of_user(principal.name)
+
+    patch.setattr(Logins, "renew", renew)
+
+
+def trusts_stale_users(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(CredentialTable, "_is_current", lambda self: True)
+
+
+@pytest.mark.parametrize(
+    ("broken", "user"),
+    [(sessions_outlast_their_password, "reset"), (trusts_stale_users, "dropped")],
+)
+def test_a_server_that_misses_a_revocation_is_detected(broken, user) -> None:
+    hunt(
+        Mutant(
+            broken=broken,
+            area="users",
+            rule="a revoked user has no access",
+            scenario=Everywhere(users.revoke_under_faults, users.FOUNDED),
+            checker="schedule",
+            message=f"{user} still has access",
+            within=1,
+        )
+    )
