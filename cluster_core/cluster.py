@@ -9,7 +9,8 @@
     await cluster.stop()
 
 Without a transport it is a single-server database within this process. The methods are in
-:mod:`cluster_core.facade`, grouped by subsystem.
+:mod:`cluster_core.facade`, grouped by subsystem. They serve the database ``neo4j``;
+``cluster.database(name)`` has them for another.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ from cluster_core.facade.api_keys import ApiKeyApi
 from cluster_core.facade.backup import BackupApi
 from cluster_core.facade.cypher import CypherApi
 from cluster_core.facade.data import DataApi
+from cluster_core.facade.databases import DatabaseApi
 from cluster_core.facade.indexes import IndexApi
 from cluster_core.facade.search import SearchApi
 from cluster_core.facade.standby import StandbyApi
@@ -57,6 +59,7 @@ class KotobaCluster(
     SearchApi,
     CypherApi,
     IndexApi,
+    DatabaseApi,
     ApiKeyApi,
     TopologyApi,
     BackupApi,

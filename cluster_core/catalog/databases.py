@@ -64,6 +64,7 @@ __all__ = [
     "SYSTEM_NAME",
     "DatabaseInfo",
     "Databases",
+    "not_found",
 ]
 
 _T = TypeVar("_T")
@@ -195,7 +196,7 @@ class Databases:
                 raise Unavailable(f"cannot look up the database: {error.detail}") from None
             info = self.find(name)
         if info is None:
-            raise _not_found(name)
+            raise not_found(name)
         return info
 
     # Commands, from any server.
@@ -241,7 +242,7 @@ class Databases:
             raise Unavailable(f"cannot look up the database: {error.detail}") from None
         info = self._table.named.get(_folded(name))
         if info is None:
-            raise _not_found(name)
+            raise not_found(name)
         request = _Drop(info.id, in_any_mode)
         awaited: builtins.list[NodeId] = []
 
@@ -416,7 +417,7 @@ def _folded(name: str) -> str:
     return name.lower() if name.isascii() else name
 
 
-def _not_found(name: str) -> NotFound:
+def not_found(name: str) -> NotFound:
     return NotFound(f"there is no database `{name[:63]}`")
 
 

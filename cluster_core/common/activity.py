@@ -17,10 +17,11 @@ __all__ = [
     "RunningTransactions",
     "Termination",
     "TerminationOutcome",
+    "database_of_transaction",
 ]
 
 DATABASE: Final = "neo4j"
-"""The name of a cluster's only database, which is the default of Neo4j's drivers."""
+"""The name of the default database, which is that of Neo4j's drivers."""
 
 
 @dataclass(slots=True)
@@ -80,6 +81,15 @@ class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
     changes: int
     """Nodes and edges created, changed or deleted."""
     committed_batches: int
+
+    @property
+    def database(self) -> str:
+        return database_of_transaction(self.id)
+
+
+def database_of_transaction(id: str) -> str:
+    """Return the name of the database, with which the id of a transaction begins."""
+    return id.rpartition("-transaction-")[0]
 
 
 class RunningTransactions(msgspec.Struct, frozen=True):

@@ -7,11 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from cluster_core.common.status import BackupJobStatus, TaskStatus
+from cluster_core.common.status import BackupJobStatus, PartitionsStatus, TaskStatus
 
 __all__ = [
     "BUCKETS_S",
     "ColumnCacheMetrics",
+    "DatabaseMetrics",
     "Durations",
     "MemoryMetrics",
     "SearchMetrics",
@@ -80,6 +81,17 @@ class MemoryMetrics(NamedTuple):
     """What each cache has given up for other shares."""
 
 
+class DatabaseMetrics(NamedTuple):
+    """Totals over all databases. There are no figures for each, since there may be a thousand."""
+
+    total: int
+    opened: int
+    partitions: PartitionsStatus
+    lag_ms: Mapping[str, float]
+    queued_operations: int
+    operations_processed: int
+
+
 class ServerMetrics(NamedTuple):
     """A snapshot of one server's metrics. Counters start with the process."""
 
@@ -108,3 +120,4 @@ class ServerMetrics(NamedTuple):
     columns: ColumnCacheMetrics = ColumnCacheMetrics()
     search: SearchMetrics = SearchMetrics()
     memory: MemoryMetrics = MemoryMetrics()
+    databases: DatabaseMetrics | None = None

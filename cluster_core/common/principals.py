@@ -56,6 +56,10 @@ class Principal:
             held = self.privileges.get(ALL_DATABASES, frozenset())
         return privilege in held
 
+    def sees(self, database: str) -> bool:
+        """Return True if the principal may learn that ``database`` exists, and how it fares."""
+        return self.is_admin or self.may("access", database)
+
 
 UNRESTRICTED: Final = Principal(
     "", "", ("admin",), {ALL_DATABASES: frozenset(PRIVILEGES)}, is_admin=True

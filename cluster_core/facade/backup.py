@@ -110,7 +110,7 @@ class BackupApi(FacadeBase):
         reports ``done``. Raises AlreadyExists if the cluster has data, NotFound if no complete
         chain covers ``as_of``, and InvalidRequest.
         """
-        return await self.node.default.restores.restore(
+        return await self._open_in_any_state.restores.restore(
             target,
             cluster=cluster,
             as_of=as_of,
@@ -121,26 +121,26 @@ class BackupApi(FacadeBase):
 
     async def restoring(self) -> RestoreStatus:
         """Return the progress of the last restore or bulk load. Raises NotFound."""
-        return await self.node.default.restores.status(self._deadline(None))
+        return await self._open_in_any_state.restores.status(self._deadline(None))
 
     async def insist_on_restore(self, state: Obstacle) -> RestoreStatus:
         """Force a restore past ``state``: damaged segments, a checksum mismatch, or unexpired
         idempotency records. Raises InvalidRequest if the restore is in another state.
         """
-        return await self.node.default.restores.insist(state, self._deadline(None))
+        return await self._open_in_any_state.restores.insist(state, self._deadline(None))
 
     async def give_up_restore(self) -> RestoreStatus:
         """Abort the restore, delete its data and open the cluster.
 
         Raises InvalidRequest if the restore is done.
         """
-        return await self.node.default.restores.give_up(self._deadline(None))
+        return await self._open_in_any_state.restores.give_up(self._deadline(None))
 
     # Bulk load.
 
     async def begin_load(self, initial: str) -> RestoreStatus:
         """Begin a bulk load named ``initial``: a restore whose segments the caller supplies."""
-        return await self.node.default.restores.load(initial, self._deadline(None))
+        return await self._open_in_any_state.restores.load(initial, self._deadline(None))
 
     async def load_page(self, initial: str, page: bytes) -> int:
         """Load one encoded segment (``jobs/archive/segments.py``) and return its row count.
@@ -148,10 +148,10 @@ class BackupApi(FacadeBase):
         Its rows must be first versions, written at the load's ``as_of``. The call is idempotent.
         Raises BackupDamaged.
         """
-        return await self.node.default.restores.add_page(initial, page, self._deadline(None))
+        return await self._open_in_any_state.restores.add_page(initial, page, self._deadline(None))
 
     async def finish_load(self, initial: str, total: int) -> RestoreStatus:
         """End a bulk load. The cluster opens once its data matches the checksum ``total``
         (``jobs/archive/rows.py``).
         """
-        return await self.node.default.restores.finish(initial, total, self._deadline(None))
+        return await self._open_in_any_state.restores.finish(initial, total, self._deadline(None))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.memory import MemoryBudget
@@ -12,6 +13,7 @@ from cluster_core.common.types import (
 from cluster_core.errors import (
     InvalidRequest,
 )
+from cluster_core.server.database import Database
 from cluster_core.server.health import (
     ServerView,
 )
@@ -62,6 +64,21 @@ class FacadeBase:
     def observed(self) -> ServerView:
         """The state from which :mod:`cluster_core.server.health` computes its reports."""
         return self.lifecycle.observed
+
+    @property
+    def _open(self) -> Database:
+        """The database that this object serves, for a client's request."""
+        return self.lifecycle.node.default
+
+    @property
+    def _open_in_any_state(self) -> Database:
+        """The same, even while it is being restored."""
+        return self._open
+
+    @property
+    def _selected(self) -> DatabaseInfo | None:
+        """The database that reports are limited to. None stands for the whole cluster."""
+        return None
 
     def _deadline(self, timeout_ms: int | None) -> float:
         limits = self.config.limits

@@ -5,7 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING, Literal
 
-from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
+from cluster_core.common.activity import (
+    ClientInfo,
+    RunningTransactions,
+    Termination,
+    database_of_transaction,
+)
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import (
     META_GROUP,
@@ -14,7 +19,6 @@ from cluster_core.common.types import (
 )
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.facade.base import FacadeBase, invalid_argument
-from cluster_core.server.server import Server
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction, Statement
@@ -53,7 +57,7 @@ class CypherApi(FacadeBase):
     ) -> Awaitable[Statement]:
         return self.lifecycle.retry_read(
             deadline,
-            lambda node: node.default.statements.prepare(text, parameters, integer_ids=integer_ids),
+            lambda _: self._open.statements.prepare(text, parameters, integer_ids=integer_ids),
         )
 
     async def execute_cypher(
@@ -94,8 +98,8 @@ class CypherApi(FacadeBase):
             await self.node.router.leader_for_client(META_GROUP, soon)
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
-        def run(node: Server) -> Awaitable[CypherResult]:
-            return node.default.statements.run(
+        def run(_: object = None) -> Awaitable[CypherResult]:
+            return self._open.statements.run(
                 prepared,
                 freshness,
                 as_of,
@@ -107,7 +111,7 @@ class CypherApi(FacadeBase):
             )
 
         is_read = prepared.program.access == "read"
-        return await (self.lifecycle.retry_read(deadline, run) if is_read else run(self.node))
+        return await (self.lifecycle.retry_read(deadline, run) if is_read else run())
 
     def begin_cypher(
         self,
@@ -133,7 +137,7 @@ class CypherApi(FacadeBase):
         """
         self._cypher_deadline(timeout_ms)  # validates the timeout
         freshness = Freshness(consistency, session, max_staleness_ms)
-        return self.node.default.statements.begin(
+        return self._open.statements.begin(
             freshness,
             read_only=read_only,
             timeout_ms=timeout_ms,
@@ -155,10 +159,18 @@ class CypherApi(FacadeBase):
         self, *, client: ClientInfo | None = None
     ) -> RunningTransactions:
         """List the Cypher transactions on all servers, as far as ``client`` may see them."""
-        return await self.node.activity.running(client or ClientInfo())
+        found = await self.node.activity.running(client or ClientInfo())
+        own = [running for running in found.transactions if self._covers(running.id)]
+        return RunningTransactions(own, found.unreachable)
 
     async def terminate_transaction(
         self, id: str, *, client: ClientInfo | None = None
     ) -> Termination:
         """Stop a Cypher transaction on any server. A commit that has begun is not interrupted."""
+        if not self._covers(id):
+            return Termination(id, None, "not_found")
         return (await self.node.activity.terminate(client or ClientInfo(), [id]))[0]
+
+    def _covers(self, transaction: str) -> bool:
+        selected = self._selected
+        return selected is None or database_of_transaction(transaction) == selected.name

@@ -10,7 +10,7 @@ from cluster_core.common.types import (
     Digest,
     Timestamp,
 )
-from cluster_core.coordinator.changefeed.bus import Subscription
+from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.execution.delete_all import Cleared
 from cluster_core.errors import (
@@ -57,14 +57,14 @@ class DataApi(FacadeBase):
         if isinstance(operation, MergeNode | MergeEdge):
             operation = FindingOperation(operation)
         if isinstance(operation, FindingOperation):
-            return await self.node.default.writes.finding(
+            return await self._open.writes.finding(
                 operation,
                 eventual=eventual,
                 idempotency_key=idempotency_key,
                 principal=principal,
                 deadline=self._deadline(timeout_ms),
             )
-        return await self.node.default.writes.operation(
+        return await self._open.writes.operation(
             operation,
             eventual=eventual,
             idempotency_key=idempotency_key,
@@ -84,7 +84,7 @@ class DataApi(FacadeBase):
         timeout_ms: int | None = None,
     ) -> list[OperationResult | KotobaError]:
         """Execute operations independently, and return the result or error of each, in order."""
-        return await self.node.default.writes.batch(
+        return await self._open.writes.batch(
             operations,
             eventual=consistency == "eventual",
             idempotency_key=idempotency_key,
@@ -106,7 +106,7 @@ class DataApi(FacadeBase):
         operation, with its ``index``, or Conflict if the transaction still conflicts at the
         deadline.
         """
-        return await self.node.default.writes.transaction(
+        return await self._open.writes.transaction(
             operations,
             idempotency_key=idempotency_key,
             principal=principal,
@@ -143,7 +143,7 @@ class DataApi(FacadeBase):
     async def _clear(
         self, find: FindNodes | FindEdges, cursor: str | None, timeout_ms: int | None
     ) -> Cleared:
-        return await self.node.default.clearing.step(find, cursor, self._deadline(timeout_ms))
+        return await self._open.clearing.step(find, cursor, self._deadline(timeout_ms))
 
     async def execute_query(
         self,
@@ -167,7 +167,7 @@ class DataApi(FacadeBase):
         deadline = self._deadline(timeout_ms)
         return await self.lifecycle.retry_read(
             deadline,
-            lambda node: node.default.queries.run(
+            lambda _: self._open.queries.run(
                 query,
                 consistency=consistency,
                 as_of=as_of,
@@ -184,7 +184,7 @@ class DataApi(FacadeBase):
         not called if this returns False. Never raises.
         """
         try:
-            return self.node.default.queries.promptly(digest, self._deadline(timeout_ms), tell)
+            return self._open.queries.promptly(digest, self._deadline(timeout_ms), tell)
         except Exception:
             return False
 
@@ -192,7 +192,7 @@ class DataApi(FacadeBase):
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
     ) -> Explanation:
         """Return the access path that :meth:`execute_query` would use for ``query``."""
-        return await self.node.default.queries.explain(query, as_of, self._deadline(None))
+        return await self._open.queries.explain(query, as_of, self._deadline(None))
 
     def subscribe_events(
         self,
@@ -214,8 +214,8 @@ class DataApi(FacadeBase):
         were lost. Iteration raises SlowReader, or HistoryCollected if the changes after ``since``
         are no longer kept. It ends when this server stops or is removed.
         """
-        bus = self.lifecycle.bus()
-        feed = None if since is None else self.node.default.feed
+        bus = self._bus()
+        feed = None if since is None else self._open.feed
         subscription = bus.subscribe(
             types,
             labels=labels,
@@ -231,3 +231,6 @@ class DataApi(FacadeBase):
                 subscription.close()
                 raise
         return subscription
+
+    def _bus(self) -> EventBus:
+        return self.lifecycle.bus()

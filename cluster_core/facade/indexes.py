@@ -28,22 +28,20 @@ class IndexApi(FacadeBase):
         built online, and queries use it when its state is ``ready``.
         """
         deadline = self._deadline(timeout_ms)
-        index, is_new = await self.node.default.indexes.declare(
-            label, names, deadline, unique=unique
-        )
-        return await self.node.default.indexes.status(index), is_new
+        index, is_new = await self._open.indexes.declare(label, names, deadline, unique=unique)
+        return await self._open.indexes.status(index), is_new
 
     async def drop_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None
     ) -> IndexStatus:
         """Drop an index. A unique and a non-unique index are distinct. Raises NotFound."""
-        return await self.node.default.indexes.drop(
+        return await self._open.indexes.drop(
             label, names, self._deadline(timeout_ms), unique=unique
         )
 
     async def indexes(self, *, timeout_ms: int | None = None) -> list[IndexStatus]:
         """Return the declared indexes and their progress, sorted by label and property."""
-        declared = await self.node.default.indexes.declared(self._deadline(timeout_ms))
+        declared = await self._open.indexes.declared(self._deadline(timeout_ms))
         return [
             self._search_status(one, status) if one.search else status for one, status in declared
         ]
@@ -52,7 +50,7 @@ class IndexApi(FacadeBase):
         """Each server builds its own copy of a search index, so report this server's progress."""
         if definition.state >= IndexState.DROPPING:
             return status
-        state, percent, failure = self.node.default.searches.population(definition)
+        state, percent, failure = self._open.searches.population(definition)
         is_ready = state == "ready"
         return replace(
             status,

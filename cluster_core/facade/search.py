@@ -80,7 +80,7 @@ class SearchApi(CypherApi):
     async def _search_statement(self, name: str, kind: str, timeout_ms: int | None) -> str:
         deadline = min(self._cypher_deadline(timeout_ms), self._deadline(None))
         found = await self.lifecycle.retry_read(
-            deadline, lambda node: node.default.indexes.search_named(name, deadline)
+            deadline, lambda _: self._open.indexes.search_named(name, deadline)
         )
         if found is None or found.kind != kind:
             raise NotFound(

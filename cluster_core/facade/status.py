@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from cluster_core.common.metrics import ServerMetrics
+from cluster_core.common.metrics import DatabaseMetrics, ServerMetrics
+from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.common.status import (
     ClusterStatus,
     HealthStatus,
@@ -17,8 +18,11 @@ from cluster_core.facade.base import FacadeBase
 from cluster_core.server.diagnostics import Issue, issues_in
 from cluster_core.server.health import (
     cautions_of,
+    groups_of,
     health_of,
+    partitions_of,
     readiness_of,
+    replication_lag_ms,
     status_of,
 )
 
@@ -29,19 +33,25 @@ class StatusApi(FacadeBase):
     """Reports the state of this server and of its cluster."""
 
     async def get_status(self) -> ClusterStatus:
-        """Return the status of the cluster as this server sees it."""
-        return status_of(self.observed)
+        """Return the status of the servers and of this database, as this server sees it."""
+        return status_of(self.observed, self._selected)
 
     async def check_health(self) -> HealthStatus:
         """Report whether the cluster is healthy and whether this server can serve."""
-        return health_of(self.observed)
+        return health_of(self.observed, self._selected)
 
-    async def issues(self) -> list[Issue]:
+    async def issues(self, *, principal: Principal = UNRESTRICTED) -> list[Issue]:
         """Return the problems of the cluster and their remedies, most severe first.
 
-        All reachable servers are queried, for at most two seconds.
+        All reachable servers are queried, for at most two seconds. The problems of a database are
+        left out unless ``principal`` may access it.
         """
-        return issues_in(await self.lifecycle.examine())
+        selected = self._selected
+
+        def is_shown(name: str) -> bool:
+            return (selected is None or name == selected.name) and principal.sees(name)
+
+        return issues_in(await self.lifecycle.examine(is_shown))
 
     def cautions(self) -> list[str]:
         """Return warnings that an operator should see even while the cluster is healthy."""
@@ -49,7 +59,7 @@ class StatusApi(FacadeBase):
 
     async def readiness(self) -> ReadyStatus:
         """Report whether this server has joined, its disk works, and most partitions are led."""
-        return readiness_of(self.observed)
+        return readiness_of(self.observed, self._selected)
 
     async def ready(self, timeout: float = 30.0) -> None:
         """Wait until this server has joined and most partitions have a reachable leader.
@@ -69,17 +79,18 @@ class StatusApi(FacadeBase):
     async def measure(self) -> ServerMetrics:
         """Return this server's metrics. Raises Unavailable until it has joined a cluster."""
         node = self.node
+        opened = node.databases.opened.values()
         return ServerMetrics(
             syncs=node.host.syncs,
             flushes=node.host.flushes,
             delays=node.host.delays,
-            failures=node.default.writes.failures,
+            failures=node.databases.failures(),
             leader_changes=node.events.leader_changes,
             peers_connected=len(node.relay.direct),
             replicas_diverged=sum(map(len, node.comparison.distrusted().values())),
             clock_ahead_ms=node.clocks.measured_ms,
-            subscribers=node.bus.subscribers,
-            subscribers_dropped=node.bus.dropped,
+            subscribers=sum(database.bus.subscribers for database in opened),
+            subscribers_dropped=node.databases.subscribers_dropped(),
             cache_hits=node.host.record_cache.hits,
             cache_misses=node.host.record_cache.misses,
             cache_bytes=node.host.record_cache.size,
@@ -88,6 +99,14 @@ class StatusApi(FacadeBase):
             columns=node.column_metrics,
             search=node.search_metrics,
             memory=self.memory.metrics(),
+            databases=DatabaseMetrics(
+                len(node.database_catalog.list()),
+                len(opened),
+                partitions_of(node, groups_of(node, None)),
+                replication_lag_ms(node),
+                sum(replica.queued for replica in node.host.replicas.values()),
+                node.databases.processed(),
+            ),
         )
 
     def report_certificate(self) -> None:

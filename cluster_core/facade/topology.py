@@ -12,18 +12,13 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.status import (
     ListedMember,
     MembersStatus,
-    PartitionStatus,
     RebalancingStatus,
 )
 from cluster_core.common.types import (
     VIRTUAL_NODES_MAX,
     ZONE_PATTERN,
     ZONE_RULE,
-    Digest,
-    NodeId,
     NodeName,
-    group_of,
-    partition_of,
 )
 from cluster_core.errors import (
     CutOff,
@@ -32,12 +27,13 @@ from cluster_core.errors import (
     RetryError,
     Unavailable,
 )
-from cluster_core.facade.base import FacadeBase, invalid_argument
+from cluster_core.facade.base import invalid_argument
+from cluster_core.facade.partitions import PartitionApi
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.server.health import (
     distribution_of,
+    groups_of,
     members_status,
-    partition_status,
 )
 from cluster_core.topology.membership.members import Member
 from cluster_core.topology.placement.distribution import DistributionStats
@@ -46,7 +42,7 @@ from cluster_core.topology.placement.zones import is_within
 __all__ = ["TopologyApi", "check_zone"]
 
 
-class TopologyApi(FacadeBase):
+class TopologyApi(PartitionApi):
     """Changes the members of the cluster and the placement of its replicas."""
 
     # Members.
@@ -95,7 +91,7 @@ class TopologyApi(FacadeBase):
         InvalidRequest.
         """
         await self.change_member(node_id, virtual_nodes=virtual_nodes, timeout_ms=timeout_ms)
-        return distribution_of(self.node)
+        return distribution_of(self.node, groups_of(self.node, None))
 
     add_server = add_node
     """The standard name of :meth:`add_node`: it concerns a server, not a node of the graph."""
@@ -173,77 +169,6 @@ class TopologyApi(FacadeBase):
             await self.node.placements.bring_up_to_date(deadline)
             members = members_status(self.node, removed=True).members
         return next(one for one in members if one.member_id == member.node_id)
-
-    def _id_of(self, name: NodeName) -> NodeId:
-        """Return the member id of the server called ``name``. Raises NotFound."""
-        return self.node.members.applied.named(name).node_id
-
-    # Placement.
-
-    async def partitions(self) -> list[PartitionStatus]:
-        count = self.node.initial_cluster.partition_count
-        return [partition_status(self.node, partition) for partition in range(count)]
-
-    async def partition(self, partition: int) -> PartitionStatus:
-        """Return the status of one partition. Raises NotFound."""
-        return partition_status(self.node, partition)
-
-    async def partition_of(self, digest: Digest) -> PartitionStatus:
-        """Return the partition that owns the entity with this first digest."""
-        count = self.node.initial_cluster.partition_count
-        return partition_status(self.node, partition_of(digest, count))
-
-    async def get_nodes_for_key(self, key: Digest, n: int | None = None) -> list[NodeName]:
-        """Return the servers assigned to the entity with this first digest, or the first ``n``.
-
-        They are in order of leader preference; witnesses come last.
-        """
-        return (await self.partition_of(key)).preferred[:n]
-
-    async def is_node_responsible(self, node_id: NodeName, key: Digest) -> bool:
-        """Return whether ``node_id`` is among :meth:`get_nodes_for_key`. Raises NotFound."""
-        self._id_of(node_id)
-        return node_id in await self.get_nodes_for_key(key)
-
-    async def get_distribution_stats(self) -> DistributionStats:
-        """Return how evenly replicas and leaderships are distributed, in this server's view."""
-        return distribution_of(self.node)
-
-    async def move_partition(
-        self, partition: int, source: NodeName, target: NodeName, *, timeout_ms: int | None = None
-    ) -> PartitionStatus:
-        """Move the replica of ``partition`` from ``source`` to ``target``.
-
-        Returns once the change is committed; a PartitionMoved event follows the move. Raises
-        NotFound for an unknown replica or server, and AlreadyExists if ``target`` has a replica.
-        """
-        here, there = self._id_of(source), self._id_of(target)
-        await self.node.placements.move(partition, here, there, self._deadline(timeout_ms))
-        return partition_status(self.node, partition)
-
-    async def change_replicas(
-        self, partition: int, nodes: Sequence[NodeName], *, timeout_ms: int | None = None
-    ) -> PartitionStatus:
-        """Place the voters of ``partition`` on ``nodes``, in this order of leader preference.
-
-        Returns once the change is committed. Raises NotFound, and InvalidRequest for fewer voters
-        than both the current number and the replication factor.
-        """
-        ids = [self._id_of(node) for node in nodes]
-        await self.node.placements.place(partition, ids, self._deadline(timeout_ms))
-        return partition_status(self.node, partition)
-
-    async def transfer_leadership(
-        self, partition: int, node_id: NodeName, *, timeout_ms: int | None = None
-    ) -> PartitionStatus:
-        """Transfer the leadership of ``partition`` to a voter, and make it the preferred leader.
-
-        Returns once it leads. Raises NotFound, InvalidRequest or OutcomeUnknown.
-        """
-        deadline, node = self._deadline(timeout_ms), self._id_of(node_id)
-        await self.node.placements.prefer(partition, node, deadline)
-        await self.node.leaderships.lead_at(group_of(partition), node, deadline)
-        return partition_status(self.node, partition)
 
     # Rebalancing.
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import cached_property
-from typing import TYPE_CHECKING, Protocol
+import asyncio
+from collections.abc import Callable, Collection, Sequence
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Literal, Protocol
 
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.credential_table import CredentialTable
@@ -26,7 +27,7 @@ from cluster_core.common.ports import (
     HttpGet,
     Random,
 )
-from cluster_core.common.supervision import Work
+from cluster_core.common.supervision import Supervisor, Work
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed
@@ -41,6 +42,7 @@ from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import Merges
 from cluster_core.coordinator.write.writes import Writes
+from cluster_core.errors import NotFound
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.replication.clock_skew import VerifiedWallClock
@@ -74,7 +76,10 @@ if TYPE_CHECKING:
     from cluster_core.coordinator.search.indexes import SearchIndexes
     from cluster_core.coordinator.statements.execution.statements import Statements
 
-__all__ = ["Database", "Shared"]
+__all__ = ["Database", "Duty", "Shared"]
+
+Duty = Literal["catalog", "search", "column cache", "edge repair"]
+"""A kind of background work that ``upkeep.py`` finds due."""
 
 
 class Shared(Protocol):
@@ -90,6 +95,7 @@ class Shared(Protocol):
     config: ClusterConfig
     memory: MemoryBudget
     targets: Targets
+    supervisor: Supervisor
     bus: EventBus
     events: EventReporter
     http_get: HttpGet | None
@@ -114,11 +120,22 @@ class Shared(Protocol):
 class Database:
     """The transactions, indexes, reads, writes, caches, feed and restores of one database."""
 
-    def __init__(self, server: Shared, router: Router) -> None:
+    def __init__(self, server: Shared, name: str, router: Router) -> None:
         self._server = server
         self.engine, self.clock, self.config = server.engine, server.clock, server.config
         self.id = router.database
+        self.name = name
         self.router = router
+        limits = self.config.limits
+        self.bus = (
+            EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
+            if self.id
+            else server.bus
+        )
+        """That of the default database outlives a reopening of the store."""
+        server.events.buses[self.id] = self.bus
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._ending: set[asyncio.Task[None]] = set()
         self.partitions = router.partitions
         self.meta = MetaGroup(router, self.clock, self.config)
         self.mode = self.meta.mode
@@ -270,7 +287,7 @@ class Database:
             self.engine,
             self.clock,
             self.config,
-            self._server.bus,
+            self.bus,
             self._require_kept,
             self.mode,
         )
@@ -284,7 +301,7 @@ class Database:
             self.config,
             targets=self._server.targets,
             credentials=self._server.credentials,
-            on_change=self._server.events.restore_changed,
+            on_change=partial(self._server.events.restore_changed, self.id),
         )
 
     @cached_property
@@ -337,6 +354,7 @@ class Database:
             self._server.budgets.governor,
             self.validation,
             self.advisory_locks,
+            self.name,
         )
         return Statements(context, self._server.budgets.admission)
 
@@ -385,37 +403,80 @@ class Database:
             divergences,
         )
 
+    def _require_kept(self, seen: Timestamp, who: str) -> None:
+        """Raise HistoryLost for a timestamp that a recovery or a restore has rolled back."""
+        self._server.initial_cluster.require_kept(seen, who)
+        self.mode().kept(seen, who)
+
+    # Background work.
+
     async def _run_searches(self) -> None:
         """Maintain the search indexes, once there are any or their saved copies are left over."""
         if self._search_folder is None or not self._search_folder.exists():
             await self.indexes.has_searches.wait()
         await self.searches.run()
 
-    def _require_kept(self, seen: Timestamp, who: str) -> None:
-        """Raise HistoryLost for a timestamp that a recovery or a restore has rolled back."""
-        self._server.initial_cluster.require_kept(seen, who)
-        self.mode().kept(seen, who)
-
-    def background_work(self) -> dict[str, Work]:
-        """Return the long-lived tasks by name."""
-        work: dict[str, Work] = {
-            "change feed": self.feed.run,
-            "index table": self.indexes.run,
-            "index starter": self._index_builder.run_starts,
-            "index builder": self._index_builder.run,
-            "search indexes": self._run_searches,
-            "restore": self.restores.driver.run,
-        }
-        if self.config.storage.column_cache_bytes_max:
-            work["column cache"] = self.statements.columns.run
-        if self._server.initial_cluster.lost:
+    def _work(self, duties: Collection[Duty]) -> dict[str, Work]:
+        """Return the tasks for ``duties`` by name, and those that wait without a timer."""
+        work: dict[str, Work] = {"change feed": self.feed.run}
+        if "catalog" in duties:
+            work["index table"] = self.indexes.run
+            work["index starter"] = self._index_builder.run_starts
+            work["index builder"] = self._index_builder.run
+            work["restore"] = self.restores.driver.run
+        work["search indexes"] = self._run_searches
+        if "column cache" in duties and self.config.storage.column_cache_bytes_max:
+            work["column cache"] = partial(self.statements.columns.run, is_default=not self.id)
+        if "edge repair" in duties and self._server.initial_cluster.lost:
             work["edge repair"] = self.edge_repair.run
         return work
+
+    def start(self) -> None:
+        """Start the background tasks. Only the default database runs all of them at all times."""
+        if not self.config.storage.column_cache_bytes_max:
+            self._server.column_folder.for_database(self.id).clear()
+        self._run(self._work(() if self.id else ("catalog", "column cache", "edge repair")))
+
+    def attend_to(self, duties: set[Duty]) -> None:
+        """Run the tasks for ``duties`` and for a column cache that is in use, and stop others."""
+        self.restores.driver.applied()  # reports a change to subscribers
+        if "search" in duties:
+            self.indexes.has_searches.set()
+        if "statements" in vars(self) and self.statements.columns.is_in_use:
+            duties = {*duties, "column cache"}
+        self._run(self._work(duties))
+
+    def stop_tasks(self) -> None:
+        self._run({})
+
+    def _run(self, work: dict[str, Work]) -> None:
+        for name in sorted(self._tasks.keys() - work.keys()):
+            task = self._tasks.pop(name)
+            task.cancel()
+            self._ending.add(task)
+            task.add_done_callback(self._ending.discard)
+        for name, run in work.items():
+            if name not in self._tasks:
+                self._tasks[name] = self._server.supervisor.start(name, run)
 
     def on_peer_down(self, peer: NodeId) -> None:
         self.reads.on_peer_down(peer)
 
+    def disconnect(self) -> None:
+        """End the transactions and subscriptions of a dropped database, and refuse its groups."""
+        self.stop_tasks()
+        self.router.disconnect()
+        self._server.activity.local.terminate_all(self.name, "because its database was dropped")
+        self.bus.close(NotFound(f"the database `{self.name}` was dropped"))
+
     async def close(self) -> None:
+        """Stop all tasks. Requests in flight fail as not executed or with an unknown outcome."""
+        self.stop_tasks()
+        await asyncio.gather(*self._ending, return_exceptions=True)
+        if self.id:
+            self._server.events.buses.pop(self.id, None)
+            self.bus.close()
+            await self.router.close()
         await self.feed.close()
         if "statements" in vars(self):
             await self.statements.columns.close()

@@ -7,10 +7,12 @@ and the meta group's leader about replica moves. No response is awaited longer t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from itertools import compress
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
+from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Clock
 from cluster_core.common.release import VERSION
@@ -19,9 +21,17 @@ from cluster_core.common.types import META_GROUP, NodeId, group_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import is_constraint
+from cluster_core.jobs.ingest.job import JOB, decode_job
 from cluster_core.replication.methods import EMPTY, Method
-from cluster_core.server.diagnostics import Facts, PartitionFacts, Report, Surroundings
-from cluster_core.server.health import leaders_of, members_status, replication_lag_ms
+from cluster_core.server.database import Database
+from cluster_core.server.diagnostics import (
+    DatabaseFacts,
+    Facts,
+    PartitionFacts,
+    Report,
+    Surroundings,
+)
+from cluster_core.server.health import groups_of, leaders_of, members_status, replication_lag_ms
 from cluster_core.server.redundancy import redundancy_of
 from cluster_core.server.repair import damage_in
 from cluster_core.server.server import Server
@@ -36,6 +46,13 @@ _REPORT: Final = Method("examination.report", EMPTY, Report, timeless=True)
 _LACKS_DISK: Final = Method("examination.cache_lacks_disk", EMPTY, bool)
 
 T = TypeVar("T")
+
+
+class _Lacking(NamedTuple):
+    """The groups that are under-replicated, and those with too few voters."""
+
+    replicas: set[int]
+    voters: set[int]
 
 
 class Diagnostics:
@@ -58,56 +75,89 @@ class Diagnostics:
         node.rpc.serve(_REPORT, self._serve)
         node.rpc.serve(_LACKS_DISK, self._serve_lacks_disk)
 
-    async def facts(self) -> Facts:
-        """Collect the current facts."""
+    async def facts(self, is_shown: Callable[[str], bool]) -> Facts:
+        """Collect the current facts about the cluster, and about the databases that are shown."""
         node, deadline = self._node, within(ANSWERS_S)
         rebalancing, indexes, told = await asyncio.gather(
             _in_time(node.progress.status(deadline), deadline),
-            _in_time(self._indexes(), deadline),
+            self._indexes(is_shown, deadline),
             self._ask_peers(deadline),
         )
         small = [peer for peer, (report, _) in told.items() if report.is_column_cache_too_small]
         without_disk = await self._caches_without_disk(small, within(ANSWERS_S))
-        leaders, redundancy = leaders_of(node), redundancy_of(node)
+        everything = node.database_catalog.list()
+        groups = groups_of(node, None)
+        leaders, redundancy = leaders_of(node, groups), redundancy_of(node, groups)
+        lacking = _Lacking(set(redundancy.under_replicated), set(redundancy.too_few_voters))
+        databases = {
+            info.name: self._of_database(info, leaders, lacking, indexes.get(info.id) or ())
+            for info in everything
+            if is_shown(info.name)
+        }
+        distrusted = node.comparison.distrusted()
+        differing = {peer: {META_GROUP}.intersection(own) for peer, own in distrusted.items()}
         leader = node.router.leader(META_GROUP)
         reports = {node.node_id: self._report(), **{peer: one for peer, (one, _) in told.items()}}
         recorded = damage_in(node.member_directory.members, self._wall.wall_ms())
-        return Facts(
+        facts = Facts(
             own=node.node_id,
             entrance=node.member_directory.place_of(node.node_id).for_peers,
             members=members_status(node).members,
             leader=None if leader is None or node.liveness.state(leader) == "failed" else leader,
             replication_factor=node.initial_cluster.replication_factor,
             clock_offset_ms_max=node.config.replication.clock_offset_ms_max,
-            partitions=[
-                PartitionFacts(partition, leaders[group], node.tables[group].voter_nodes)
-                for partition in range(node.initial_cluster.partition_count)
-                for group in (group_of(partition),)
-            ],
-            under_replicated={group - 1 for group in redundancy.under_replicated},
-            too_few_voters={group - 1 for group in redundancy.too_few_voters},
             disks=node.storage.states(),
-            differing=node.comparison.distrusted(),
+            differing=differing,
             reports=reports,
             caches_without_disk=without_disk,
             damage=[one.damage for one in reports.values() if one.damage is not None] + recorded,
             clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},
             timekeepers=node.member_directory.members.timekeepers,
             rebalancing=rebalancing,
-            indexes=indexes or (),
-            restore=node.default.restores.known(),
             backups=node.backups.known(),
             pins=node.backups.pins.known(),
             follow=node.following.known(),
             history_retention_s=node.config.replication.history_retention_ms / 1000,
         )
+        if len(everything) > 1 or not databases:
+            return replace(facts, databases=databases)
+        return replace(replace(facts, **databases[everything[0].name]), differing=distrusted)
 
-    async def _indexes(self) -> list[IndexStatus]:
-        """Fetch the statuses of the unfinished constraints: no index can be conflicted."""
-        table = self._node.default.indexes
-        return await table.progress.statuses(
-            [one for one in table.cache().changing.values() if is_constraint(one)]
+    def _of_database(
+        self,
+        info: DatabaseInfo,
+        leaders: Mapping[int, NodeId | None],
+        lacking: _Lacking,
+        indexes: Sequence[IndexStatus],
+    ) -> DatabaseFacts:
+        node, numbered = self._node, list(enumerate(info.partitions.groups))
+        job = node.meta.for_database(info.id).state(JOB)
+        return DatabaseFacts(
+            partitions=[
+                PartitionFacts(partition, leaders[group], node.tables[group].voter_nodes)
+                for partition, group in numbered
+            ],
+            under_replicated={number for number, group in numbered if group in lacking.replicas},
+            too_few_voters={number for number, group in numbered if group in lacking.voters},
+            differing={
+                peer: [group_of(number) for number, group in numbered if group in distrusted]
+                for peer, distrusted in node.comparison.distrusted().items()
+            },
+            indexes=indexes,
+            restore=None if job is None else decode_job(job).status(),
         )
+
+    async def _indexes(
+        self, is_shown: Callable[[str], bool], deadline: float
+    ) -> dict[int, list[IndexStatus] | None]:
+        """Fetch the statuses of the unfinished constraints: no index can be conflicted."""
+        node = self._node
+        changing = filter(
+            None, map(node.database_catalog.by_id, [0, *sorted(node.upkeep.changing)])
+        )
+        opened = [node.databases.of(info) for info in changing if is_shown(info.name)]
+        found = await asyncio.gather(*(_in_time(_constraints(each), deadline) for each in opened))
+        return {database.id: statuses for database, statuses in zip(opened, found, strict=True)}
 
     async def _ask_peers(self, deadline: float) -> dict[NodeId, tuple[Report, tuple[int, int]]]:
         peers = sorted(self._node.rpc.peers)
@@ -159,6 +209,11 @@ class Diagnostics:
             is_column_cache_too_small=node.column_metrics.is_too_large,
             search_indexes_too_large=node.search_metrics.too_large,
         )
+
+
+async def _constraints(database: Database) -> list[IndexStatus]:
+    changing = database.indexes.cache().changing.values()
+    return await database.indexes.progress.statuses(list(filter(is_constraint, changing)))
 
 
 async def _in_time(answer: Awaitable[T], deadline: float) -> T | None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
 from cluster_core.coordinator.changefeed.bus import EventBus
@@ -30,21 +31,35 @@ _DECIDED: Final[dict[State, str]] = {
 
 
 class EventReporter:
-    """Publishes the cluster events that one server observes to its event bus."""
+    """Publishes the cluster events that one server observes.
+
+    An event about a partition or a restore goes to the subscribers of its database, and any other
+    to those of all. ``buses`` has the bus of each open database.
+    """
 
     def __init__(
-        self, node_id: NodeId, clock: HybridClock, bus: EventBus, members: MemberList
+        self,
+        node_id: NodeId,
+        clock: HybridClock,
+        bus: EventBus,
+        members: MemberList,
+        database_of: Callable[[GroupId], DatabaseInfo | None],
     ) -> None:
         self._node_id = node_id
         self._clock = clock
-        self._bus = bus
+        self.buses: Final = {0: bus}
+        self._database_of = database_of
         self._members = members
         """The member list as last reported to subscribers."""
         self._published = 0
         self.leader_changes = 0
         """Leader changes in all groups that have a replica on this server."""
 
-    def publish(self, type_: EventType, node: NodeId, **more: Any) -> None:
+    def publish(
+        self, type_: EventType, node: NodeId, *, database: int | None = None, **more: Any
+    ) -> None:
+        if database is not None and database not in self.buses:
+            return
         self._published += 1
         now = self._clock.latest
         with suppress(ClockCeiling):
@@ -52,7 +67,15 @@ class EventReporter:
         at = rfc3339(now)
         event_id = f"{self._node_id}-{now:x}-{self._published}"
         event = ClusterEvent(type=type_, node_id=name_of(node), at=at, id=event_id, **more)
-        self._bus.publish(event)
+        for bus in self.buses.values() if database is None else [self.buses[database]]:
+            bus.publish(event)
+
+    def _publish_for(self, group: GroupId, type_: EventType, node: NodeId, **more: Any) -> None:
+        if group == META_GROUP:
+            self.publish(type_, node, **more)
+        elif (info := self._database_of(group)) is not None:
+            partition = info.partitions.relative(group - 1)
+            self.publish(type_, node, database=info.id, partition=partition, **more)
 
     def publish_detail(self, type_: EventType, node: NodeId, detail: str) -> None:
         self.publish(type_, node, detail=detail)
@@ -65,9 +88,8 @@ class EventReporter:
         leader = replica.leader
         if leader is not None:
             self.leader_changes += 1
-            partition = None if replica.group == META_GROUP else replica.group - 1
-            self.publish(
-                EventType.LEADER_ELECTED, leader, partition=partition, term=replica.raft.term
+            self._publish_for(
+                replica.group, EventType.LEADER_ELECTED, leader, term=replica.raft.term
             )
 
     def members_changed(self, members: MemberList) -> None:
@@ -82,18 +104,19 @@ class EventReporter:
 
     def placement_changed(self, group: GroupId, before: GroupTable, after: GroupTable) -> None:
         """Report a replica move once it is complete."""
-        if after.settled and not before.settled:
+        if after.settled and not before.settled and (info := self._database_of(group)):
             newest = after.members[max(after.wanted)]
-            where = f"partition {group - 1} is at {', '.join(map(name_of, after.nodes))}"
-            self.publish(EventType.PARTITION_MOVED, newest, partition=group - 1, detail=where)
+            where = (
+                f"{info.partitions.title_of(group)} is at {', '.join(map(name_of, after.nodes))}"
+            )
+            self._publish_for(group, EventType.PARTITION_MOVED, newest, detail=where)
 
     def replica_changed(self, type_: EventType, node: NodeId, group: GroupId) -> None:
-        partition = None if group == META_GROUP else group - 1
-        self.publish(type_, node, partition=partition)
+        self._publish_for(group, type_, node)
 
-    def restore_changed(self, job: IngestJob) -> None:
-        log.info("restore state: %s", job.state)
-        self.publish(EventType.RESTORE_CHANGED, self._node_id, detail=job.state)
+    def restore_changed(self, database: int, job: IngestJob) -> None:
+        log.info("restore state%s: %s", f" of database {database}" if database else "", job.state)
+        self.publish(EventType.RESTORE_CHANGED, self._node_id, database=database, detail=job.state)
 
     def standby_changed(self, state: str) -> None:
         log.info("standby replication state: %s", state)

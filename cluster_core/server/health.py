@@ -1,14 +1,20 @@
-"""Status, health and readiness reports, computed from one server's local state."""
+"""Status, health and readiness reports, computed from one server's local state.
+
+A report is about one database, whose partitions it numbers from 0, or about the whole cluster. No
+report here names a database.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
+from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import wall_of
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, StorageState
 from cluster_core.common.release import VERSION
 from cluster_core.common.status import (
@@ -29,6 +35,7 @@ from cluster_core.common.status import (
 )
 from cluster_core.common.types import (
     META_GROUP,
+    GroupId,
     NodeId,
     NodeName,
     ReplicaId,
@@ -38,6 +45,8 @@ from cluster_core.common.types import (
     title_of,
 )
 from cluster_core.errors import NotFound
+from cluster_core.replication.mode import ModeName
+from cluster_core.replication.replica import Replica
 from cluster_core.server.redundancy import meta_voters, redundancy_of
 from cluster_core.server.repair import damage_in
 from cluster_core.server.server import Server
@@ -48,12 +57,15 @@ from cluster_core.topology.placement.table import GroupTable
 
 __all__ = [
     "ServerView",
+    "absolute_partition",
     "cautions_of",
     "distribution_of",
+    "groups_of",
     "health_of",
     "leaders_of",
     "members_status",
     "partition_status",
+    "partitions_of",
     "readiness_of",
     "replication_lag_ms",
     "status_of",
@@ -106,10 +118,20 @@ class ServerView(NamedTuple):
         return self.founded is not None and self.founded.host.storage_error is None
 
 
-def status_of(cluster: ServerView) -> ClusterStatus:
+def groups_of(node: Server, database: DatabaseInfo | None) -> Collection[GroupId]:
+    """Return the groups of the partitions of ``database``, or of all databases."""
+    if database is not None:
+        return database.partitions.groups
+    return {group: None for group in node.tables if group != META_GROUP}.keys()
+
+
+def status_of(cluster: ServerView, database: DatabaseInfo | None = None) -> ClusterStatus:
+    """Return the status of the servers and of one database, by default ``neo4j``."""
     node = cluster.founded
     if node is None:
         return _status_before_bootstrap(cluster)
+    database = database or node.database_catalog.default
+    groups = database.partitions.groups
     meta = node.host.replicas.get(META_GROUP)
     leader = node.router.leader(META_GROUP)
     return ClusterStatus(
@@ -118,15 +140,20 @@ def status_of(cluster: ServerView) -> ClusterStatus:
         version=VERSION,
         leader=None if leader is None else name_of(leader),
         term=0 if meta is None else meta.raft.term,
-        membership=_membership(node),
-        partitions=_partitions(node),
-        replication=_replication(node),
+        membership=_membership(node, groups),
+        partitions=partitions_of(node, groups),
+        replication=_replication(node, database),
         storage=_storage(cluster),
-        mode=node.default.mode().name,
+        mode=_mode(node, database),
         pins=node.backups.pins.known(),
         follow=node.following.known(),
         upgrade=node.cluster_version.status(),
     )
+
+
+def _mode(node: Server, database: DatabaseInfo) -> ModeName:
+    mode = node.meta.for_database(database.id).mode().name
+    return "restoring" if database.state == "restoring" else mode
 
 
 def _status_before_bootstrap(cluster: ServerView) -> ClusterStatus:
@@ -164,10 +191,9 @@ def _status_before_bootstrap(cluster: ServerView) -> ClusterStatus:
     )
 
 
-def leaders_of(node: Server) -> dict[int, NodeId | None]:
+def leaders_of(node: Server, groups: Iterable[GroupId]) -> dict[int, NodeId | None]:
     """Return the leader of each partition's group; None if it is unknown or has failed."""
-    count = node.initial_cluster.partition_count
-    leaders = {group_of(p): _leader_of(node, group_of(p)) for p in range(count)}
+    leaders = {group: _leader_of(node, group) for group in groups}
     return {
         group: leader if leader is None or node.liveness.state(leader) != "failed" else None
         for group, leader in leaders.items()
@@ -181,8 +207,13 @@ def _leader_of(node: Server, group: int) -> NodeId | None:
     return leader
 
 
-def _membership(node: Server) -> MembershipStatus:
-    leaders = list(leaders_of(node).values())
+def _replica_counts(node: Server, groups: Iterable[GroupId]) -> Counter[NodeId]:
+    return Counter(name for group in groups for name in set(node.tables[group].members.values()))
+
+
+def _membership(node: Server, groups: Collection[GroupId]) -> MembershipStatus:
+    led = Counter(leaders_of(node, groups).values())
+    held = Counter(name for group in groups for name in set(node.tables[group].nodes))
     voters = meta_voters(node)
     members = [
         MemberStatus(
@@ -191,12 +222,8 @@ def _membership(node: Server) -> MembershipStatus:
             state=node.liveness.state(member.node_id),
             role=member.role,
             zone=member.zone,
-            leads=leaders.count(member.node_id),
-            replicas=sum(
-                member.node_id in table.nodes
-                for group, table in node.tables.items()
-                if group != META_GROUP
-            ),
+            leads=led[member.node_id],
+            replicas=held[member.node_id],
         )
         for member in _counted(node)
     ]
@@ -226,13 +253,8 @@ def _listed(members: Iterable[Member]) -> list[Member]:
 def members_status(node: Server, *, removed: bool = False) -> MembersStatus:
     """Return the member list as known here; with ``removed``, former members too."""
     members = node.member_directory.members
-    led = Counter(leaders_of(node).values())
-    held = Counter(
-        name
-        for group, table in node.tables.items()
-        if group != META_GROUP
-        for name in set(table.members.values())
-    )
+    groups = groups_of(node, None)
+    led, held = Counter(leaders_of(node, groups).values()), _replica_counts(node, groups)
     return MembersStatus(
         version=members.version,
         members=[
@@ -255,47 +277,55 @@ def members_status(node: Server, *, removed: bool = False) -> MembersStatus:
     )
 
 
-def _partitions(node: Server) -> PartitionsStatus:
-    redundancy = redundancy_of(node)
-    moving = set(node.rebalancer.unfinished(node.member_directory.members))
+def partitions_of(node: Server, groups: Collection[GroupId]) -> PartitionsStatus:
+    """Count the partitions with these groups by their condition."""
+    redundancy = redundancy_of(node, groups)
+    unfinished = node.rebalancer.unfinished(node.member_directory.members)
+    moving = {group for group in groups if group in unfinished}
     if node.rebalancer.wanted.paused:
         # Moves that only improve the balance will not start, so scripts must not wait for them.
-        under_way = {group for group, table in node.tables.items() if not table.settled}
+        under_way = {group for group in groups if not node.tables[group].settled}
         moving &= under_way.union(redundancy.too_few_voters)
     return PartitionsStatus(
-        partition_count=node.initial_cluster.partition_count,
+        partition_count=len(groups),
         replication_factor=node.initial_cluster.replication_factor,
-        without_leader=sum(leader is None for leader in leaders_of(node).values()),
+        without_leader=sum(leader is None for leader in leaders_of(node, groups).values()),
         under_replicated=len(redundancy.under_replicated),
         moving=len(moving),
-        variance=distribution_of(node).variance,
+        variance=distribution_of(node, groups).variance,
     )
 
 
-def distribution_of(node: Server) -> DistributionStats:
+def distribution_of(node: Server, groups: Collection[GroupId]) -> DistributionStats:
     """Return the distribution of replicas and leaderships, as known here."""
     holders = node.rebalancer.holders(node.member_directory.members)
-    layout = Layout(holders, node.tables, node.initial_cluster.replication_factor)
-    return distribution(layout, leaders_of(node).values())
+    tables = {group: node.tables[group] for group in groups}
+    layout = Layout(holders, tables, node.initial_cluster.replication_factor)
+    return distribution(layout, leaders_of(node, groups).values())
 
 
-def _replication(node: Server) -> ReplicationStatus:
-    lags = replication_lag_ms(node)
+def _replication(node: Server, database: DatabaseInfo) -> ReplicationStatus:
+    found = map(node.host.replicas.get, (META_GROUP, *database.partitions.groups))
+    replicas = [replica for replica in found if replica is not None]
+    opened = node.databases.opened.get(database.id)
+    lags = replication_lag_ms(node, replicas)
     bound_ms = node.config.membership.failure_timeout_ms
     return ReplicationStatus(
         is_healthy=all(lag < bound_ms for lag in lags.values()),
         replication_lag_ms=lags,
-        total_queued_operations=sum(replica.queued for replica in node.host.replicas.values()),
-        operations_processed=node.default.writes.processed,
-        operations_failed=node.default.writes.failures.total(),
+        total_queued_operations=sum(replica.queued for replica in replicas),
+        operations_processed=0 if opened is None else opened.writes.processed,
+        operations_failed=0 if opened is None else opened.writes.failures.total(),
     )
 
 
-def replication_lag_ms(node: Server) -> dict[NodeName, float]:
+def replication_lag_ms(
+    node: Server, replicas: Iterable[Replica] | None = None
+) -> dict[NodeName, float]:
     """Return, for each follower of a group led here, the lag of its slowest replica."""
     now = asyncio.get_running_loop().time()
     lags: dict[NodeName, float] = {}
-    for replica in node.host.replicas.values():
+    for replica in node.host.replicas.values() if replicas is None else replicas:
         if not replica.is_leader:
             continue
         for other in replica.raft.configuration.members:
@@ -317,16 +347,20 @@ def _storage(cluster: ServerView) -> StorageStatus:
     )
 
 
-def health_of(cluster: ServerView) -> HealthStatus:
-    """Report the health of the cluster. ``can_serve`` concerns only this server, so that one dead
-    peer does not take every server out of a load balancer.
+def health_of(cluster: ServerView, database: DatabaseInfo | None = None) -> HealthStatus:
+    """Report the health of the servers, and of one database or all.
+
+    ``can_serve`` concerns only this server, so that one dead peer or one leaderless database does
+    not take every server out of a load balancer.
     """
-    status = status_of(cluster)
+    status = status_of(cluster, database)
     if cluster.founded is None:
         reason = cluster.trouble or "this server has not joined a cluster yet"
         return HealthStatus(
             is_healthy=False, failed_nodes_count=0, reasons=[reason], can_serve=False
         )
+    groups = groups_of(cluster.founded, database)
+    leaderless = sum(leader is None for leader in leaders_of(cluster.founded, groups).values())
     reasons = [task.describe(cluster.node_id) for task in cluster.failing_tasks]
     reasons += [one.describe() for one in status.storage.damage if one.state != "repaired"]
     reasons += [
@@ -346,12 +380,15 @@ def health_of(cluster: ServerView) -> HealthStatus:
     ]
     if not status.membership.has_quorum:
         reasons.append("fewer than half of the servers are reachable")
-    if status.partitions.without_leader:
-        reasons.append(f"{status.partitions.without_leader} partitions have no leader")
+    if leaderless:
+        reasons.append(f"{leaderless} partitions have no leader")
     elif status.leader is None:
         reasons.append("the meta group has no leader")
     if status.mode == "restoring":
-        reasons.append("the cluster is being restored and serves no queries")
+        subject = (
+            "the database" if len(cluster.founded.database_catalog.list()) > 1 else "the cluster"
+        )
+        reasons.append(f"{subject} is being restored and serves no queries")
     reasons += [
         f"the disk of {name_of(name)} {'is full' if state == 'full' else 'failed'}"
         for name, state in cluster.founded.storage.states().items()
@@ -367,12 +404,13 @@ def health_of(cluster: ServerView) -> HealthStatus:
             "the servers' clocks"
         )
     reasons += [
-        f"the replica of {title_of(group)} at {name_of(name)} differs from the others and is "
-        f"being rebuilt"
-        for name, groups in cluster.founded.comparison.distrusted().items()
-        for group in sorted(groups)
+        f"the replica of {_title(cluster.founded, group)} at {name_of(name)} differs from the "
+        f"others and is being rebuilt"
+        for name, distrusted in cluster.founded.comparison.distrusted().items()
+        for group in sorted(distrusted)
+        if group == META_GROUP or group in groups
     ]
-    reasons += _redundancy_reasons(cluster.founded)
+    reasons += _redundancy_reasons(cluster.founded, groups)
     return HealthStatus(
         is_healthy=not reasons,
         failed_nodes_count=status.membership.failed_nodes,
@@ -383,13 +421,18 @@ def health_of(cluster: ServerView) -> HealthStatus:
     )
 
 
-def _redundancy_reasons(node: Server) -> list[str]:
-    found, own = redundancy_of(node), name_of(node.node_id)
+def _title(node: Server, group: GroupId) -> str:
+    database = node.database_catalog.of_group(group)
+    return title_of(group) if database is None else database.partitions.title_of(group)
+
+
+def _redundancy_reasons(node: Server, groups: Collection[GroupId]) -> list[str]:
+    found, own = redundancy_of(node, groups), name_of(node.node_id)
     if found.is_stale:
         return [f"{own} has not caught up with the cluster, so its view may be out of date"]
     reasons = []
     if found.under_replicated:
-        total = node.initial_cluster.partition_count
+        total = len(groups)
         reasons.append(f"{len(found.under_replicated)} of {total} partitions are under-replicated")
     if found.catching_up:
         reasons.append(f"{own} is catching up on {len(found.catching_up)} of its replicas")
@@ -403,7 +446,8 @@ def _redundancy_reasons(node: Server) -> list[str]:
     return reasons
 
 
-def readiness_of(cluster: ServerView) -> ReadyStatus:
+def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> ReadyStatus:
+    """Only the partitions of one database count, by default those of ``neo4j``."""
     node = cluster.founded
     storage_ok = cluster.storage_state == "ok"
     if node is None:
@@ -415,8 +459,9 @@ def readiness_of(cluster: ServerView) -> ReadyStatus:
             partition_count=cluster.config.partition_count,
             missing=[cluster.trouble or "waiting for the other initial servers"],
         )
-    count = node.initial_cluster.partition_count
-    reachable = sum(_is_reachable(node, leader) for leader in leaders_of(node).values())
+    groups = (database or node.database_catalog.default).partitions.groups
+    count, leaders = len(groups), leaders_of(node, groups).values()
+    reachable = sum(_is_reachable(node, leader) for leader in leaders)
     missing = cluster.fatal_failures
     if not missing and not cluster.has_replicas:
         state = cluster.storage_state
@@ -452,15 +497,21 @@ def _is_reachable(node: Server, leader: NodeId | None) -> bool:
     return leader is not None and (leader == node.node_id or leader in node.peers_up)
 
 
-def partition_status(node: Server, partition: int) -> PartitionStatus:
-    """Return the status of one partition. Raises NotFound."""
-    table = node.tables.get(group_of(partition)) if partition >= 0 else None
-    if table is None:
+def absolute_partition(partitions: Partitions, partition: int) -> int:
+    """Return the cluster-wide number of a partition that a client has named. Raises NotFound."""
+    if not 0 <= partition < partitions.count:
         raise NotFound(f"there is no partition {partition}")
-    replica = node.host.replicas.get(group_of(partition))
-    diverged = node.comparison.at(group_of(partition))
+    return partitions.absolute(partition)
+
+
+def partition_status(node: Server, partitions: Partitions, partition: int) -> PartitionStatus:
+    """Return the status of one partition. Raises NotFound."""
+    group = group_of(absolute_partition(partitions, partition))
+    table = node.tables[group]
+    replica = node.host.replicas.get(group)
+    diverged = node.comparison.at(group)
     leads = replica is not None and replica.is_leader
-    leader = node.router.leader(group_of(partition))
+    leader = node.router.leader(group)
     return PartitionStatus(
         partition=partition,
         leader=None if leader is None else name_of(leader),

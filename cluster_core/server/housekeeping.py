@@ -11,7 +11,6 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import Engine
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import NodeId
-from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
 from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.replication.clock_skew import ClockSkewMonitor
@@ -19,6 +18,7 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.relay import Relay
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import Receiver
+from cluster_core.server.databases import OpenDatabases
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
 from cluster_core.server.ready_servers import ReadyServers
@@ -40,7 +40,7 @@ class Housekeeping:
         host: ReplicationHost,
         liveness: Liveness,
         relay: Relay,
-        reads: Reads,
+        databases: OpenDatabases,
         ready_servers: ReadyServers,
         restart_fence: RestartFence,
         disks: DiskMonitor,
@@ -56,7 +56,7 @@ class Housekeeping:
         self._host = host
         self._liveness = liveness
         self._relay = relay
-        self._reads = reads
+        self._databases = databases
         self._ready_servers = ready_servers
         self._restart_fence = restart_fence
         self._disks = disks
@@ -79,7 +79,7 @@ class Housekeeping:
     def _tick(self, now: float) -> None:
         self._liveness.look()
         self._relay.look()
-        self._reads.look()
+        self._databases.look()
         self._restart_fence.look()
         self._disks.look()
         self._follow_members()

@@ -669,7 +669,7 @@ class Lifecycle:
             self.node_id, self.config, self._engine, node, trouble, waits, failing, damage, scrubbed
         )
 
-    async def examine(self) -> Facts:
+    async def examine(self, is_shown: Callable[[str], bool] = lambda _name: True) -> Facts:
         """Collect diagnostic facts from this server and all reachable ones."""
         seen = self.observed
         if seen.founded is None or self._diagnostics is None:
@@ -678,7 +678,7 @@ class Lifecycle:
                 trouble=seen.trouble or "it has not joined a cluster yet",
                 damage=seen.damage,
             )
-        return await self._diagnostics.facts()
+        return await self._diagnostics.facts(is_shown)
 
     @property
     def _was_removed(self) -> bool:

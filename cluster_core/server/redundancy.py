@@ -8,6 +8,7 @@ had when it was last seen settled. A server with a stale table reports every par
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from cluster_core.common.hlc import wall_of
@@ -40,8 +41,8 @@ class Redundancy(NamedTuple):
     """This server is behind the meta group, which holds the member list and the partition table."""
 
 
-def redundancy_of(node: Server) -> Redundancy:
-    """Assess all groups."""
+def redundancy_of(node: Server, groups: Collection[GroupId]) -> Redundancy:
+    """Assess the meta group, and the partitions with these groups."""
     candidates = [
         Holder(node=member.node_id, zone=member.zone, witness=member.role == "witness")
         for member in node.member_directory.members
@@ -51,7 +52,6 @@ def redundancy_of(node: Server) -> Redundancy:
     working = {one for one in node.member_directory.members.present if _is_working(node, one)}
     diverged = {group for groups in node.comparison.distrusted().values() for group in groups}
     is_stale = _is_catching_up(node, META_GROUP)
-    groups = [group for group in node.tables if group != META_GROUP]
     too_few = [group for group in groups if node.placements.voters_at_least(group) < needed]
     catching_up = [group for group in groups if _is_catching_up(node, group)]
     impaired = {*too_few, *catching_up, *diverged}

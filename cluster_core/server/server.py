@@ -30,8 +30,6 @@ class Server(Subsystems):
 
     def start(self) -> None:
         """Load the local replicas, connect to the peers and start the background tasks."""
-        if not self.config.storage.column_cache_bytes_max:
-            self.column_folder.clear()
         self.tables[META_GROUP] = self.member_directory.members.meta_table()
         self._local_replicas.load()
         self.comparison.load(self.tables)
@@ -45,7 +43,7 @@ class Server(Subsystems):
             "transaction sweep": self._sweep.run,
             "history retention": self._retention.run,
             "backups": self.backups.run,
-            **self.default.background_work(),
+            "database upkeep": self.upkeep.run,
             "API keys": self.credentials.run,
             "replica placement": self._local_replicas.run,
             "database drops": self.database_drops.run,
@@ -58,6 +56,7 @@ class Server(Subsystems):
             "cluster version": self.cluster_version.run,
             "housekeeping": self.housekeeping.run,
         }
+        self.default.start()
         self._tasks = [
             *(self.supervisor.start(name, run) for name, run in work.items()),
             self.supervisor.start("arrival", self.join_progress.run, may_return=True),
@@ -88,12 +87,13 @@ class Server(Subsystems):
         """Stop at once. Requests in flight fail as not executed or with an unknown outcome."""
         for task in self._tasks:
             task.cancel()
+        self.databases.stop_tasks()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self.clocks.close()
         await self.member_directory.close()
         await self.outgoing.close()
         await self.incoming.close()
-        await self.default.close()
+        await self.databases.close()
         await self.budgets.close()
         await self.host.stop()
         await self.rpc.close()
@@ -143,7 +143,7 @@ class Server(Subsystems):
         self.rpc.on_peer_down(peer)
         self.router.on_peer_down(peer)
         self.heartbeats.on_peer_down(peer)
-        self.default.on_peer_down(peer)
+        self.databases.on_peer_down(peer)
         self.storage.on_peer_down(peer)
         self.clocks.on_peer_down(peer)
         self.ready_servers.on_peer_down(peer)

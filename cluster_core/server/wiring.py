@@ -68,7 +68,7 @@ from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.replication.snapshots.channels import Channels
 from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.budgets import Budgets
-from cluster_core.server.database import Database
+from cluster_core.server.databases import OpenDatabases
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.events import EventReporter
 from cluster_core.server.housekeeping import Housekeeping
@@ -76,6 +76,7 @@ from cluster_core.server.join import JoinProgress
 from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
 from cluster_core.server.ready_servers import ReadyServers
 from cluster_core.server.repair import Replacements
+from cluster_core.server.upkeep import DatabaseUpkeep
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.placement.table import GroupTable, GroupTables
 from cluster_core.txn.sweep import Sweep
@@ -146,7 +147,13 @@ class Subsystems(ABC):
         self._on_removed = on_removed
         self.peers_up: dict[NodeId, float] = {}
         """The event-loop time at which each peer was connected, directly or through a tunnel."""
-        self.events = EventReporter(self.node_id, clock, bus, known.members)
+        self.events = EventReporter(
+            self.node_id,
+            clock,
+            bus,
+            known.members,
+            lambda group: self.database_catalog.of_group(group),  # noqa: PLW0108
+        )
 
         self._wire_raft()
         self._wire_member_directory(identity, place, dial, protocols)
@@ -355,7 +362,12 @@ class Subsystems(ABC):
         )
         self.column_metrics = ColumnCacheMetrics()
         self.search_metrics = SearchMetrics()
-        self.default = Database(self, self.router.for_database(0, self.router.partitions))
+        self.databases = OpenDatabases(self, self.router, self.database_catalog)
+        self.default = self.databases.default
+        self.rpc.on_unhandled = self.databases.open_for
+        self.placements.on_dropped.append(self.databases.on_dropped)
+        self.database_drops.cleanups.append(self.databases.delete)
+        self.upkeep = DatabaseUpkeep(self, meta, self.database_catalog, self.databases)
         self.replacements = Replacements(
             meta,
             self.members,
@@ -433,7 +445,9 @@ class Subsystems(ABC):
         """Create MVCC garbage collection and the transaction sweep."""
         engine, clock, config = self.engine, self.clock, self.config
         self._retention = MvccGarbageCollector(self.host, self.closed, engine, clock, config)
-        self._sweep = Sweep(self.router, self.default.recovery, clock, config)
+        self._sweep = Sweep(
+            self.router, lambda group: self.databases.of_group(group).recovery, clock, config
+        )
 
     def _wire_standby(self, meta: MetaGroup, other_cluster: OtherCluster) -> None:
         self.following = Standby(
@@ -462,7 +476,7 @@ class Subsystems(ABC):
             host=self.host,
             liveness=self.liveness,
             relay=self.relay,
-            reads=self.default.reads,
+            databases=self.databases,
             ready_servers=self.ready_servers,
             restart_fence=self.following.restart_fence,
             disks=self.storage,

@@ -51,7 +51,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["REPAIRED", "EdgeRepair"]
+__all__ = ["REPAIRED", "EdgeRepair", "is_repaired"]
 
 log = logging.getLogger("kotoba.edge_repair")
 
@@ -100,6 +100,11 @@ _EDGES: Final = Method("mend.edges", _Request, list[_Found])
 _ENTRIES: Final = Method("mend.entries", _Request, list[_Found])
 
 
+def is_repaired(replica: Replica, cluster_id: str) -> bool:
+    """Return True if the replica has applied the mark of the recovery that gave ``cluster_id``."""
+    return replica.state(REPAIRED) == cluster_id.encode()
+
+
 class EdgeRepair:
     """Repairs the edges of the partitions led here. ``cluster_id`` is the recovered cluster's."""
 
@@ -116,7 +121,7 @@ class EdgeRepair:
         self._clock = clock
         self._limits = config.limits
         self._partitions = router.partitions
-        self._mark = cluster_id.encode()
+        self._cluster_id = cluster_id
         router.rpc.serve(_EDGES, self._serve_edges)
         router.rpc.serve(_ENTRIES, self._serve_entries)
 
@@ -138,7 +143,7 @@ class EdgeRepair:
 
     def is_done(self, replica: Replica) -> bool:
         """Return True if the replica has applied the mark that its partition is repaired."""
-        return replica.state(REPAIRED) == self._mark
+        return is_repaired(replica, self._cluster_id)
 
     async def _repair(self, replica: Replica, evaluation: Evaluation) -> None:
         """Scan the partition once, and mark it repaired if no edge was locked."""
@@ -146,7 +151,7 @@ class EdgeRepair:
         locked = [await self._walk(replica, evaluation, table) for table in (keys.OUT, keys.IN)]
         if not any(locked):
             draft = self._draft(replica, evaluation)
-            draft.put(keys.state(replica.group, REPAIRED), self._mark)
+            draft.put(keys.state(replica.group, REPAIRED), self._cluster_id.encode())
             await replica.propose(draft, self._deadline())
             log.debug("edge repair of group %d is complete", replica.group)
 

@@ -47,13 +47,20 @@ _Pair = tuple[bytes, bytes]
 
 
 class Sweep:
-    """Background task that triggers transaction recovery and deletes expired records."""
+    """Background task that triggers transaction recovery and deletes expired records.
+
+    ``recovery_of(group)`` opens the group's database, and is called only if it has transactions.
+    """
 
     def __init__(
-        self, router: Router, recovery: Recovery, clock: HybridClock, config: ClusterConfig
+        self,
+        router: Router,
+        recovery_of: Callable[[GroupId], Recovery],
+        clock: HybridClock,
+        config: ClusterConfig,
     ) -> None:
         self._router = router
-        self._recovery = recovery
+        self._recovery_of = recovery_of
         self._clock = clock
         self._config = config.replication
         self._deadline_s = config.limits.timeout_ms / 1000
@@ -104,12 +111,13 @@ class Sweep:
         await concurrently([self._guarded(step, replica) for step in steps])
 
     async def _recover_intents(self, replica: Replica) -> None:
-        await self._recovery.recover_intents(replica, self._silent_since())
+        await self._recovery_of(replica.group).recover_intents(replica, self._silent_since())
 
     async def _recover_records(self, replica: Replica) -> None:
         old = self._ago(self._config.coordinator_silence_ms)
-        await self._recovery.recover_records(replica, old)
-        await self._recovery.delete_finished(replica, self._silent_since())
+        recovery = self._recovery_of(replica.group)
+        await recovery.recover_records(replica, old)
+        await recovery.delete_finished(replica, self._silent_since())
 
     def _silent_since(self) -> float:
         return within(-self._config.coordinator_silence_ms / 1000)

@@ -168,7 +168,7 @@ class Subscription:
 
 
 class EventBus:
-    """The subscriptions of one server, and the fan-out of events to them."""
+    """The subscriptions to one database on one server, and the fan-out of events to them."""
 
     def __init__(self, queue_max: int, bytes_max: int) -> None:
         self._queue_max = queue_max
@@ -293,8 +293,11 @@ class EventBus:
                 subscription.fail(error)
         self.resolved = None
 
-    def close(self) -> None:
+    def close(self, error: Exception | None = None) -> None:
+        """End all subscriptions. They raise ``error``, if given, after their queued events."""
         for subscription in list(self._subscriptions):
+            if error is not None:
+                subscription.fail(error)
             subscription.close()
 
 

@@ -17,7 +17,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cluster_core.common.deadlines import Milliseconds, in_ms
-from cluster_core.common.ports import DATA
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import (
     FIRST_PARTITION_GROUP,
@@ -37,7 +38,7 @@ from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["ChangeCursor", "PartitionState", "VersionPage", "VersionSource"]
+__all__ = ["ChangeCursor", "PartitionState", "VersionPage", "VersionSource", "is_large_partition"]
 
 PAGE_VERSIONS: Final = 2_000
 PAGE_BYTES: Final = 256 << 10
@@ -149,18 +150,8 @@ class VersionSource:
         router.rpc.serve(_PAGE, self._serve)
 
     def has_large_graph(self) -> bool:
-        """Estimate from one local partition, since ids spread entities evenly."""
-        if not self._router.replicas:
-            return False
-        group = max(self._router.replicas)
-        prefix, share = (
-            keys.table_prefix(group, keys.ENTITY),
-            LARGE_GRAPH_VERSIONS // self._reads.partitions.count,
-        )
-        with suppress(StorageDamaged):  # the engine reports it
-            scan = self._reads.engine.scan(DATA, prefix, keys.after(prefix))
-            return next(islice(scan, share, None), None) is not None
-        return False
+        replicas, partitions = self._router.replicas, self._router.partitions
+        return bool(replicas) and is_large_partition(self._reads.engine, max(replicas), partitions)
 
     def by_server(
         self, partitions: Sequence[Partition], point: ReadPoint
@@ -328,3 +319,12 @@ class VersionSource:
                 yield _CHANGE_PAIRS, [version], [record], is_deletion, key + b"\0"
             else:
                 yield _CHANGE_PAIRS, [], [], False, key + b"\0"
+
+
+def is_large_partition(engine: Engine, group: GroupId, partitions: Partitions) -> bool:
+    """Estimate from one local partition if the graph is large. Ids spread entities evenly."""
+    prefix = keys.table_prefix(group, keys.ENTITY)
+    with suppress(StorageDamaged):  # the engine reports it
+        scan = engine.scan(DATA, prefix, keys.after(prefix))
+        return next(islice(scan, LARGE_GRAPH_VERSIONS // partitions.count, None), None) is not None
+    return False

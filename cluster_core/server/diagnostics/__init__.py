@@ -11,6 +11,7 @@ its meaning, because alerts and dashboards depend on it. The severities are:
 from cluster_core.server.diagnostics.facts import (
     Certificate,
     Code,
+    DatabaseFacts,
     Facts,
     Issue,
     PartitionFacts,
@@ -23,6 +24,7 @@ from cluster_core.server.diagnostics.rules import issues_in
 __all__ = [
     "Certificate",
     "Code",
+    "DatabaseFacts",
     "Facts",
     "Issue",
     "PartitionFacts",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypedDict
 
 import msgspec
 
@@ -24,6 +24,7 @@ from cluster_core.common.types import NodeId, NodeName
 __all__ = [
     "Certificate",
     "Code",
+    "DatabaseFacts",
     "Facts",
     "Issue",
     "PartitionFacts",
@@ -96,6 +97,8 @@ class Issue(msgspec.Struct, kw_only=True, frozen=True):
     partitions: list[int] = []
     indexes: list[str] = []
     """Index names, such as ``Person.email``."""
+    databases: list[str] = []
+    """The databases that have this problem. It is empty for one of the servers or the cluster."""
 
 
 class Certificate(msgspec.Struct, array_like=True, frozen=True):
@@ -146,6 +149,17 @@ class PartitionFacts(NamedTuple):
     voters: Sequence[NodeId]
 
 
+class DatabaseFacts(TypedDict):
+    """The fields of :class:`Facts` that each database has, with its own partition numbers."""
+
+    partitions: Sequence[PartitionFacts]
+    under_replicated: Collection[int]
+    too_few_voters: Collection[int]
+    differing: Mapping[NodeId, Collection[int]]
+    indexes: Sequence[IndexStatus]
+    restore: RestoreStatus | None
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
     """One server's view of the cluster, with the reports of its peers."""
@@ -186,6 +200,8 @@ class Facts:
     restore: RestoreStatus | None = None
     follow: FollowStatus | None = None
     history_retention_s: float = 86_400
+    databases: Mapping[str, DatabaseFacts] | None = None
+    """In a cluster with several databases, those to report on, in place of the same fields here."""
 
     @property
     def serving(self) -> list[ListedMember]:

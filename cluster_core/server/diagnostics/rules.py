@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Final, get_args
+
+import msgspec
 
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.server.diagnostics import (
@@ -17,10 +20,13 @@ from cluster_core.server.diagnostics import (
     standby,
 )
 from cluster_core.server.diagnostics.facts import Facts, Issue, Severity
+from cluster_core.server.diagnostics.wording import listed
 
 __all__ = ["issues_in"]
 
-_RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
+_Rule = Callable[[Facts], Iterator[Issue]]
+
+_RULES: Final[tuple[_Rule, ...]] = (
     host.task_failed,
     damage.store_damaged,
     members.no_cluster_leader,
@@ -56,13 +62,53 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
 )
 """Issues of equal severity appear in this order: causes before their effects."""
 
+_DATABASE_RULES: Final[set[_Rule]] = {
+    members.partition_without_leader,
+    replicas.copy_missing,
+    replicas.under_replicated,
+    replicas.copy_differs,
+    replicas.nothing_may_fail,
+    replicas.index_conflicted,
+    backups.restore,
+}
+"""The rules that read ``DatabaseFacts``, and so apply to each database."""
+
+_DATABASE_COMMANDS: Final = ("kotoba partitions", "kotoba indexes", "kotoba restore")
+_NAMED_MAX: Final = 3
+
 
 def issues_in(facts: Facts) -> list[Issue]:
     """Return all issues, most severe first."""
     if facts.trouble is not None:
         return [*damage.store_damaged(facts)] or [_not_joined(facts.own, facts.trouble)]
-    found = [issue for rule in _RULES for issue in rule(facts)]
+    databases = {name: replace(facts, **own) for name, own in (facts.databases or {}).items()}
+    found: list[Issue] = []
+    for rule in _RULES:
+        found += rule(facts)
+        if rule in _DATABASE_RULES:
+            found += _in_databases(rule, databases)
     return sorted(found, key=lambda issue: get_args(Severity).index(issue.severity))
+
+
+def _in_databases(rule: _Rule, databases: dict[str, Facts]) -> Iterator[Issue]:
+    """Yield one issue for all the databases that have the same problem."""
+    alike: dict[str, tuple[Issue, list[str]]] = {}
+    for name, facts in databases.items():
+        for issue in rule(facts):
+            alike.setdefault(repr(issue), (issue, []))[1].append(name)
+    for issue, names in alike.values():
+        more = len(names) - _NAMED_MAX
+        named = listed([*names[:_NAMED_MAX], f"{more:,} more"] if more > 0 else names)
+        summary = issue.summary.replace("the cluster serves", "it serves")
+        command = issue.command
+        if command.startswith(_DATABASE_COMMANDS):
+            command = command.replace("kotoba", f"kotoba --database {names[0]}", 1)
+        yield msgspec.structs.replace(
+            issue,
+            summary=f"database{'s' * (len(names) > 1)} {named}: {summary}",
+            command=command,
+            databases=names,
+        )
 
 
 def _not_joined(own: NodeId, trouble: str) -> Issue:

@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 RESPONSE_S_MAX: Final = 2.0
 DESCRIBED_PER_TURN: Final = 100
-ID_CHARACTERS_MAX: Final = 64
+ID_CHARACTERS_MAX: Final = 128
 
 
 class _ActivityRequest(msgspec.Struct, array_like=True, frozen=True):

@@ -19,7 +19,6 @@ from math import inf, isfinite
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from cluster_core.common.activity import (
-    DATABASE,
     ClientInfo,
     RunningTransaction,
     TerminationOutcome,
@@ -75,11 +74,16 @@ class ActivityRegistry:
         self.numbers: Final = count(int.from_bytes(start))
         """It starts at a 56-bit hash, so ids differ between servers and restarts."""
 
-    def begin(self, client: ClientInfo, outer: Activity | None = None) -> Activity:
+    def begin(self, client: ClientInfo, database: str, outer: Activity | None = None) -> Activity:
         """Register a transaction, until :meth:`Activity.end`."""
-        activity = Activity(self, client, outer)
+        activity = Activity(self, client, database, outer)
         self.running[activity.number] = activity
         return activity
+
+    def terminate_all(self, database: str, reason: str) -> None:
+        for activity in list(self.running.values()):
+            if activity.database == database:
+                activity.terminate(reason)
 
 
 class Activity:
@@ -99,9 +103,10 @@ class Activity:
     """Why the transaction was terminated."""
 
     def __init__(
-        self, registry: ActivityRegistry, client: ClientInfo, outer: Activity | None
+        self, registry: ActivityRegistry, client: ClientInfo, database: str, outer: Activity | None
     ) -> None:
         self.client: Final = client
+        self.database: Final = database
         self.number: Final = next(registry.numbers)
         self._registry = registry
         self._outer = outer
@@ -114,7 +119,7 @@ class Activity:
 
     @property
     def id(self) -> str:
-        return f"{DATABASE}-transaction-{self.number}"
+        return f"{self.database}-transaction-{self.number}"
 
     def track(self, attempt: Callable[[], tuple[int, int]], is_stalled: Callable[[], bool]) -> None:
         """Track a new attempt. ``attempt`` counts its scanned and its changed elements, and

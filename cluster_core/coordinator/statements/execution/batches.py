@@ -116,7 +116,9 @@ class Batches:
 
     def _start(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
         self._activity.require_alive()
-        batch = self._context.activity.local.begin(self._activity.client, self._activity)
+        batch = self._context.activity.local.begin(
+            self._activity.client, self._activity.database, self._activity
+        )
         task = self._running[batch] = spawn(self._run_batch(batch, work, rows))
         self._restart_timeout()
         return asyncio.shield(task)

@@ -54,6 +54,7 @@ class StatementContext:
     governor: ResourceGovernor
     validation: ValidationRounds
     advisory_locks: AdvisoryLocks
+    database: str
     speculation: Speculation = field(default_factory=Speculation)
 
     def snapshot_reader(

@@ -144,7 +144,7 @@ class Statements:
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 
     def _register(self, statement: Statement, client: ClientInfo) -> Activity:
-        activity = self._context.activity.local.begin(client)
+        activity = self._context.activity.local.begin(client, self._context.database)
         activity.begin_statement(statement)
         client.on_gone = partial(activity.terminate, "because its client stopped waiting")
         if client.is_gone:

@@ -122,7 +122,7 @@ class OpenTransaction:
         self._grace_s: float = CLIENT_WAIT_S_MAX
         """The remaining grace period for open streamed results."""
         self._suspended_at = 0.0
-        self._activity = context.activity.local.begin(client)
+        self._activity = context.activity.local.begin(client, context.database)
         self._store.report_to(self._activity)
         self._activity.on_terminate = self.rollback
         self._locks = WriteLocks(context, self._activity.number)

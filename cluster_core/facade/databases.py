@@ -1,0 +1,98 @@
+"""Database API: creates, lists and drops databases, and gives access to each."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from cluster_core.catalog.databases import DatabaseInfo, not_found
+from cluster_core.common.deadlines import within
+from cluster_core.coordinator.changefeed.bus import EventBus
+from cluster_core.errors import OutcomeUnknown, RetryError, Unavailable
+from cluster_core.facade.backup import BackupApi
+from cluster_core.facade.base import FacadeBase
+from cluster_core.facade.data import DataApi
+from cluster_core.facade.indexes import IndexApi
+from cluster_core.facade.partitions import PartitionApi
+from cluster_core.facade.search import SearchApi
+from cluster_core.facade.status import StatusApi
+from cluster_core.server.database import Database
+from cluster_core.server.lifecycle import Lifecycle
+
+__all__ = ["DatabaseApi", "DatabaseHandle"]
+
+LISTING_WAIT_S: Final = 1.0
+
+
+class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, BackupApi, StatusApi):
+    """One database, with the methods that ``KotobaCluster`` has for ``neo4j``.
+
+    Each call looks the name up in this server's catalog, and raises NotFound if it is not there.
+    Reports are limited to this database.
+    """
+
+    def __init__(self, lifecycle: Lifecycle, name: str) -> None:
+        self.lifecycle = lifecycle
+        self.config = lifecycle.config
+        self.name: Final = name
+
+    @property
+    def _selected(self) -> DatabaseInfo:
+        info = self.lifecycle.node.database_catalog.find(self.name)
+        if info is None:
+            raise not_found(self.name)
+        return info
+
+    @property
+    def _open(self) -> Database:
+        info = self._selected
+        if info.state == "restoring":  # its partitions may not have entered that mode yet
+            raise Unavailable(
+                f"the database is being restored, and opens when that is done: kotoba --database "
+                f"{info.name} restore --watch shows the progress",
+                mode="restoring",
+            )
+        return self.lifecycle.node.databases.of(info)
+
+    @property
+    def _open_in_any_state(self) -> Database:
+        return self.lifecycle.node.databases.of(self._selected)
+
+    def _bus(self) -> EventBus:
+        return self._open_in_any_state.bus
+
+
+class DatabaseApi(FacadeBase):
+    """Manages the databases of the cluster. Names are case-insensitive."""
+
+    def database(self, name: str) -> DatabaseHandle:
+        """Return the handle of a database, without checking that it exists.
+
+        Another server may have created it a moment ago; :meth:`find_database` waits for that.
+        """
+        return DatabaseHandle(self.lifecycle, name.lower() if name.isascii() else name)
+
+    async def find_database(self, name: str, *, timeout_ms: int | None = None) -> DatabaseInfo:
+        """Return a database. Raises NotFound only after this server has caught up."""
+        return await self.node.database_catalog.resolve(name, self._deadline(timeout_ms))
+
+    async def databases(self, *, timeout_ms: int | None = None) -> list[DatabaseInfo]:
+        """Return the databases, oldest first. During an outage, those that this server knows."""
+        deadline = min(self._deadline(timeout_ms), within(LISTING_WAIT_S))
+        with suppress(RetryError, OutcomeUnknown):
+            await self.node.database_catalog.catch_up(deadline)
+        return self.node.database_catalog.list(with_dropping=True)
+
+    async def create_database(
+        self, name: str, partition_count: int = 1, *, timeout_ms: int | None = None
+    ) -> DatabaseInfo:
+        """Create an empty database, and return once it takes writes.
+
+        Raises AlreadyExists, and InvalidRequest for an invalid name or at a limit.
+        """
+        deadline = self._deadline(timeout_ms)
+        return await self.node.database_catalog.create(name, partition_count, deadline)
+
+    async def drop_database(self, name: str, *, timeout_ms: int | None = None) -> DatabaseInfo:
+        """Delete a database with all its data, and end its transactions. Raises NotFound."""
+        return await self.node.database_catalog.drop(name, self._deadline(timeout_ms))

@@ -1,0 +1,174 @@
+"""Database upkeep: one loop starts and stops the polling tasks of all databases but the default.
+
+An idle database has none running, and need not be open. The loop finds the work from the applied
+catalog and the local replicas:
+
+=============  ==============================================================================
+duty           due on a server that
+=============  ==============================================================================
+catalog        leads the meta group during a restore or an index change, or leads a partition
+               whose indexes differ from the catalog's
+search         has a replica of a database with search indexes
+column cache   has a replica of a large graph, or holds a cache that a statement has built
+edge repair    leads a partition that has not been repaired since a quorum-loss recovery
+=============  ==============================================================================
+
+Each task must survive a crash at any point, so it may be cancelled as soon as its work is done.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, NamedTuple
+
+from cluster_core.catalog.databases import DatabaseInfo, Databases
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.deadlines import Ticker
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.types import META_GROUP
+from cluster_core.coordinator.read.version_source import is_large_partition
+from cluster_core.graph.indexes.definitions import IndexState
+from cluster_core.jobs.ingest.job import JOB, decode_job
+from cluster_core.replication.evaluation import read_definitions
+from cluster_core.replication.replica import Replica
+from cluster_core.server.database import Duty, Shared
+from cluster_core.server.databases import OpenDatabases
+from cluster_core.txn.edge_repair import is_repaired
+
+__all__ = ["DatabaseUpkeep"]
+
+LOOK_EVERY_S: Final = 0.1
+"""Databases whose catalog has changed, or is changing, are looked at this often."""
+
+FULL_LOOK_EVERY_S: Final = 2.0
+"""All are looked at this often, for changes of their replicas and leaders."""
+
+_DATABASES_PER_TURN: Final = 50
+
+
+class _Summary(NamedTuple):
+    """What upkeep needs to know of a database's applied catalog."""
+
+    is_changing: bool
+    """A restore is under way, or an index is being built or dropped."""
+    ready_indexes: list[int]
+    has_searches: bool
+    turn: int
+
+
+class DatabaseUpkeep:
+    def __init__(
+        self, server: Shared, meta: MetaGroup, catalog: Databases, databases: OpenDatabases
+    ) -> None:
+        self._server = server
+        self._meta = meta
+        self._catalog = catalog
+        self._databases = databases
+        self._source: Replica | None = None
+        self._summaries: dict[int, _Summary] = {}
+        self._sizes: dict[int, tuple[int, bool]] = {}
+        """Whether each graph was large, and the turn of its mode at that time."""
+        self.changing: Final[set[int]] = set()
+        """The databases with a restore under way, or an index being built or dropped."""
+        self._live: set[int] | None = None
+
+    async def run(self) -> None:
+        """Look after the databases, until cancelled."""
+        looks, now = Ticker(LOOK_EVERY_S), asyncio.get_running_loop().time
+        full_look_at = 0.0
+        while True:
+            await looks.next()
+            changed = self._take_changes()
+            if self._source is not None and now() >= full_look_at:
+                full_look_at = now() + FULL_LOOK_EVERY_S
+                changed |= await self._all()
+            time_slice = TimeSlice(_DATABASES_PER_TURN)
+            for database in sorted(changed | self.changing):
+                self._look(database)
+                await time_slice.spend(1)
+
+    def _take_changes(self) -> set[int]:
+        replica = self._meta.replica
+        if replica is not self._source:  # a snapshot replaces the replica
+            self._source = replica
+            self._summaries.clear()
+        if replica is None:
+            return set()
+        changed = set(replica.catalogs.changed)
+        replica.catalogs.changed.clear()
+        for database in changed:
+            self._summaries.pop(database, None)
+        return changed
+
+    async def _all(self) -> set[int]:
+        """Return the live databases, and forget the others."""
+        live = {info.id for info in self._catalog.list() if info.id}
+        if self._live is None or self._live - live or (live and not self._live):
+            for database in (self._summaries.keys() | self._sizes.keys()) - live:
+                self._summaries.pop(database, None)
+                self._sizes.pop(database, None)
+            await self._databases.delete_leftovers()
+        self._live = live
+        return live
+
+    def _look(self, database: int) -> None:
+        self.changing.discard(database)
+        info, meta = self._catalog.by_id(database), self._meta.replica
+        if info is None or meta is None:
+            return
+        summary = self._summaries.get(database) or self._summarize(meta, database)
+        if summary.is_changing:
+            self.changing.add(database)
+        duties = self._duties(info, summary, leads_catalog=meta.evaluation is not None)
+        if duties or database in self._databases.opened:
+            self._databases.of(info).attend_to(duties)
+
+    def _summarize(self, meta: Replica, database: int) -> _Summary:
+        definitions = read_definitions(self._server.engine, META_GROUP, database)
+        ready = [index.id for index in definitions if index.state is IndexState.READY]
+        job = meta.state(JOB, database)
+        summary = self._summaries[database] = _Summary(
+            len(ready) < len(definitions) or (job is not None and not decode_job(job).is_over),
+            ready,
+            any(index.search is not None for index in definitions),
+            meta.catalogs.mode(database).turn,
+        )
+        return summary
+
+    def _duties(self, info: DatabaseInfo, summary: _Summary, *, leads_catalog: bool) -> set[Duty]:
+        found = map(self._server.host.replicas.get, info.partitions.groups)
+        replicas = [replica for replica in found if replica is not None]
+        led = [replica for replica in replicas if replica.evaluation is not None]
+        cluster = self._server.initial_cluster
+        duties: set[Duty] = set()
+        if summary.is_changing and (leads_catalog or led):
+            duties.add("catalog")
+        if summary.ready_indexes and any(_lacks(replica, summary) for replica in led):
+            duties.add("catalog")
+        if summary.has_searches and replicas:
+            duties.add("search")
+        if replicas and self._is_large(info, summary.turn, replicas[0]):
+            duties.add("column cache")
+        if cluster.lost and not all(is_repaired(replica, cluster.cluster_id) for replica in led):
+            duties.add("edge repair")
+        return duties
+
+    def _is_large(self, info: DatabaseInfo, turn: int, replica: Replica) -> bool:
+        """The size is measured once, and again after each restore or bulk load."""
+        if (
+            not self._server.config.storage.column_cache_bytes_max
+            or replica.mode.name == "restoring"
+        ):
+            return False
+        known = self._sizes.get(info.id)
+        if known is None or known[0] != turn:
+            is_large = is_large_partition(self._server.engine, replica.group, info.partitions)
+            known = self._sizes[info.id] = turn, is_large
+        return known[1]
+
+
+def _lacks(replica: Replica, summary: _Summary) -> bool:
+    """Return True if a leader has not built an index that is ready, as after a salvage."""
+    assert replica.evaluation is not None
+    own = map(replica.evaluation.definitions.get, summary.ready_indexes)
+    return any(index is None or index.state < IndexState.READY for index in own)
