@@ -187,6 +187,7 @@ class DatabaseDrops:
 
     def _clear_catalog_keys(self, draft: Draft, database: DatabaseId) -> None:
         """Both steps do this, since a server that has not confirmed may still write such a key."""
+        draft.clear_catalog(database)
 
     def _is_deleted_everywhere(self, database: DatabaseId) -> bool:
         confirmed = self._confirmed.get(database, ())
