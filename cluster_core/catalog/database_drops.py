@@ -95,7 +95,7 @@ class DatabaseDrops:
             for cleanup in self.cleanups:
                 await cleanup(row.info)
             if any(map(self._holds, row.info.partitions.groups)):
-                raise Unavailable("a replica of a dropped database is installing a snapshot")
+                raise Unavailable("replicas of a dropped database are left; ask again")
             self._cleaned.add(database)
         await self._router.host.synced()
 

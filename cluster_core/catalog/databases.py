@@ -50,6 +50,7 @@ from cluster_core.errors import (
     RetryError,
     Unavailable,
 )
+from cluster_core.raft import Role
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
@@ -307,8 +308,13 @@ class Databases:
         await self._placements.reach(created.index)
         self._follow()
         info = self.by_id(created.info.id)
-        replicas = map(self._router.host.replicas.get, info.partitions.groups if info else ())
-        return [replica.group for replica in replicas if replica and replica.evaluation]
+        found = map(self._router.host.replicas.get, info.partitions.groups if info else ())
+        replicas = [replica for replica in found if replica is not None]
+        for replica in replicas:
+            is_preferred = replica.id == self._placements.founded[replica.group].voters[0]
+            if is_preferred and replica.raft.role is Role.PRE_CANDIDATE and not replica.raft.term:
+                self._router.host.elect(replica)  # it may have asked before the others existed
+        return [replica.group for replica in replicas if replica.evaluation]
 
     # At the meta leader.
 

@@ -52,6 +52,12 @@ class Failover:
         self._attempts[replica.group] = 0
         self._set(replica, self._unit_s * (2 * rank + self._random.uniform(0, 0.2)))
 
+    def founded(self, replica: Replica) -> None:
+        """Schedule the first campaign of a new group. The voter with the lowest id has a start."""
+        rank = sorted(replica.raft.voters).index(replica.id)
+        self._attempts[replica.group] = 0
+        self._set(replica, self._unit_s * (3 + 2 * rank) if rank else 0.0)
+
     def on_vote(self, replica: Replica, vote: Vote) -> None:
         """Adjust the failover timer, if any, after the replica's Raft has processed ``vote``."""
         if replica.group not in self._timers:

@@ -457,8 +457,8 @@ class ReplicationHost:
             self.mark(replica)
 
     def elect(self, replica: Replica) -> None:
-        """Campaign in a new group, and again if the other founders do not exist yet."""
-        self._failover.leader_lost(replica, lost=0)
+        """Campaign with a founding voter, without waiting for the election timeout."""
+        self._failover.founded(replica)
 
     def _campaign(self, replica: Replica) -> None:
         replica.raft.campaign()

@@ -55,6 +55,9 @@ log = logging.getLogger("kotoba.replicas")
 LOOK_EVERY_S: Final = 0.1
 """The interval for polling the table. An unchanged table causes no work."""
 
+CHANGES_MAX: Final = 128
+"""The most replicas that one turn creates or removes, so that heartbeats stay on time."""
+
 NOBODY: Final[ReplicaId] = 0
 
 
@@ -117,6 +120,8 @@ class LocalReplicas:
         self._tables = placements.tables
         self._due = placements.changed
         """The groups whose table this server has yet to act on."""
+        self._changes = 0
+        """The number of replicas created or removed since startup."""
         placements.on_dropped.append(self._stop_replicas)
 
     def load(self) -> None:
@@ -171,7 +176,10 @@ class LocalReplicas:
         self._placements.refresh()
         if self._host.storage_error is not None or not self._placements.is_known:
             return
+        limit = self._changes + CHANGES_MAX
         for group in sorted(self._due):
+            if self._changes >= limit:
+                return
             table = self._tables.get(group)
             if self._remove_dropped(group) if table is None else self._follow(group, table):
                 self._due.discard(group)
@@ -208,7 +216,7 @@ class LocalReplicas:
         self._record(batch, group, LocalReplicaRecord(replica, removed))
         self._host.write(batch)
         opened = self._open(group, replica)
-        if replica == self._placements.founded[group].voters[0]:
+        if replica in self._placements.founded[group].voters:
             self._host.elect(opened)
 
     def _stop_replicas(self, dropped: DatabaseInfo) -> None:
@@ -247,4 +255,5 @@ class LocalReplicas:
         self._host.write(batch)
 
     def _record(self, batch: Batch, group: GroupId, replica_record: LocalReplicaRecord) -> None:
+        self._changes += 1
         batch.put(RAFT, *encode_replica_record(group, replica_record))

@@ -24,12 +24,12 @@ def drop(node, name):
     return node.ask(lambda c: c.node.database_catalog.drop(name, within(5)))
 
 
-def test_a_new_database_has_leaders_and_is_known_everywhere_within_a_second():
+def test_a_new_database_has_leaders_and_is_known_everywhere_at_once():
     async def scenario(world: World) -> None:
         await settle(world, 1)
         began = world.loop.time()
         info = await create(world.nodes[3], "Sales", 4)
-        assert world.loop.time() - began < 1
+        assert world.loop.time() - began < 0.1
         assert (info.id, info.name, info.state) == (1, "sales", "online")
         for node in world.nodes:
             catalog = node.founded.database_catalog
