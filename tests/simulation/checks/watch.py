@@ -19,6 +19,7 @@ from tests.simulation.checks.invariants.cluster_versions import ClusterVersions
 from tests.simulation.checks.invariants.column_coherence import ColumnCoherence
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain
 from tests.simulation.checks.invariants.constraint_satisfaction import ConstraintSatisfaction
+from tests.simulation.checks.invariants.database_life_cycle import DatabaseLifeCycle
 from tests.simulation.checks.invariants.election_safety import ElectionSafety
 from tests.simulation.checks.invariants.index_consistency import IndexConsistency
 from tests.simulation.checks.invariants.leader_append_only import LeaderAppendOnly
@@ -86,6 +87,9 @@ class Watch:
             CacheCoherence(),
             self.columns,
         ]
+        self.life_cycle = DatabaseLifeCycle()
+        self._others: dict[int, _OtherDatabase] = {}
+        self._sorted: tuple[object, dict[int, list[ReplicaView]]] = (None, {})
         self._next = 0.0
         self._sizes: dict[Life, int] = {}
         """The size of each log at the last check."""
@@ -100,14 +104,30 @@ class Watch:
         if self._before is not None:
             self._before()
         replicas = self._views()
-        self._elections.check(replicas)
+        databases = self._by_database(replicas)
+        self._elections.check(databases[0])
+        for database, other in self._others.items():
+            other.elections.check(databases[database])
         self._note_leaders()
         if self._world.loop.time() >= self._next or self._have_grown(replicas):
             self._next = self._world.loop.time() + _INTERVAL_S
             self._sizes = {view.life: view.replica.log.size for view in replicas}
             self._bounded, self._bounds = [], []
             for invariant in self._logs:
-                invariant.check(replicas)
+                invariant.check(databases[0])
+            self.life_cycle.check(replicas)
+            for database, other in self._others.items():
+                other.check(databases[database], databases[0])
+
+    def _by_database(self, replicas: list[ReplicaView]) -> dict[int, list[ReplicaView]]:
+        if replicas is not self._sorted[0]:
+            databases: dict[int, list[ReplicaView]] = {0: [], **{key: [] for key in self._others}}
+            for view in replicas:
+                if view.database not in databases:
+                    self._others[view.database] = _OtherDatabase(view.database)
+                databases.setdefault(view.database, []).append(view)
+            self._sorted = replicas, databases
+        return self._sorted[1]
 
     def _have_grown(self, replicas: list[ReplicaView]) -> bool:
         if replicas is not self._bounded:
@@ -158,6 +178,12 @@ class Watch:
     def at_rest(self, history: History) -> None:
         """Check the invariants that need quiescence: no faults, requests or lagging replicas."""
         replicas = self._views()
+        self.life_cycle.at_rest(replicas)
+        SettledPlacement().check(replicas)
+        databases = self._by_database(replicas)
+        for database in self._others:
+            ReplicaEquality().check(databases[database])
+        replicas = databases[0]
         self.read_sets.at_rest(replicas)
         answers = [result for _, result in history.acknowledged]
         for invariant in (
@@ -168,7 +194,6 @@ class Watch:
             IndexConsistency(),
             UniqueOwnership(),
             ConstraintSatisfaction(),
-            SettledPlacement(),
             RememberedRequests(),
         ):
             invariant.check(replicas)
@@ -189,6 +214,34 @@ class Watch:
             one for node in founded if node is not None for one in node.default.indexes.known()
         ]
         return all(one.state is IndexState.READY for one in known)
+
+
+class _OtherDatabase:
+    """The invariants of Raft for a database besides the default one, whose groups may be reused."""
+
+    def __init__(self, database: int) -> None:
+        self._database = database
+        self.elections = ElectionSafety()
+        safety, chain = StateMachineSafety(), ConfigurationChain()
+        self._voters = VotersRemember(chain)
+        self._logs: list[Invariant] = [
+            LogMatching(),
+            LeaderAppendOnly(),
+            safety,
+            LeaderCompleteness(safety),
+            chain,
+        ]
+
+    def check(self, replicas: list[ReplicaView], default: list[ReplicaView]) -> None:
+        for invariant in self._logs:
+            invariant.check(replicas)
+        if replicas:
+            metas = [view for view in default if not view.group and self._is_live_at(view.founded)]
+            self._voters.check([*replicas, *metas])
+
+    def _is_live_at(self, server: Server) -> bool:
+        row = server.placements.databases.rows.get(self._database)
+        return row is not None and row.info.is_live
 
 
 def _is_settled(node: Server, group: GroupId, table: GroupTable) -> bool:

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from itertools import combinations
 
-from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.common.types import META_GROUP, GroupId, ReplicaId
 from cluster_core.raft import Configuration, VoteResult
 from tests.simulation.checks.invariants.view import ReplicaView, configuration_of
@@ -41,14 +40,17 @@ class ConfigurationChain:
         for view in replicas:
             if view.group not in self.current:
                 self._begin(view)
-            self._follow(view)
+            if view.group in self.current:
+                self._follow(view)
 
     def changed(self, group: GroupId) -> bool:
         """Return True if the group's configuration has changed since bootstrap."""
         return group in self._changed
 
     def _begin(self, view: ReplicaView) -> None:
-        table = partition_table(view.founded.initial_cluster)[view.group]
+        table = view.founded.placements.founded.get(view.group)
+        if table is None:
+            return  # its database is being dropped
         self.current[view.group] = Configuration.of(table.voters, table.learners)
         self._voters_min[view.group] = len(table.voters)
         self._ever[view.group] = set(table.members)

@@ -45,6 +45,8 @@ class ReplicaView:
     replica: Replica
     engine: Engine
     founded: Server
+    database: int = 0
+    """The id of the replica's database. The meta group counts as part of the default one."""
 
     @property
     def clock(self) -> Timestamp:
@@ -145,8 +147,18 @@ def _views_of(node: SimNode) -> list[ReplicaView]:
     if (founded := node.founded) is None:
         return []
     replicas = [*founded.host.replicas.values(), *founded.host.joining.values()]
+    owners = founded.placements.databases.owners
     store = founded.member_directory.hello().store_id
     return [
-        ReplicaView(founded.node_id, store, node.incarnation, one.group, one, node.engine, founded)
+        ReplicaView(
+            founded.node_id,
+            store,
+            node.incarnation,
+            one.group,
+            one,
+            node.engine,
+            founded,
+            owners[one.group].id if one.group in owners else 0,
+        )
         for one in sorted(replicas, key=lambda one: one.group)
     ]
