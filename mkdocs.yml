@@ -27,6 +27,7 @@ nav:
       - use/cypher.md
       - use/cypher-functions.md
       - use/procedures.md
+      - use/administration.md
       - use/search.md
       - use/full-text.md
       - use/algorithms.md

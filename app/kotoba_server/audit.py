@@ -46,10 +46,10 @@ class AuditLog:
         """Log a refused request; ``outcome`` is its error code."""
         self._refusals.write(scope, outcome, key_id)
 
-    def administered(self, scope: Scope, status: int, key_id: str) -> None:
+    def administered(self, scope: Scope, status: int, key_id: str, statement: str = "") -> None:
         """Log an admin-only request and its response ``status``."""
         lines = self._followers if scope["path"] == FOLLOWERS_PATH else self._acts
-        lines.write(scope, str(status), key_id)
+        lines.write(scope, str(status), key_id, statement)
 
 
 class _RateLimitedLog:
@@ -63,7 +63,7 @@ class _RateLimitedLog:
         self._lines = 0
         self._left_out: Counter[str] = Counter()
 
-    def write(self, scope: Scope, outcome: str, key_id: str) -> None:
+    def write(self, scope: Scope, outcome: str, key_id: str, statement: str = "") -> None:
         if self._lines >= (self._lines_max or LINES_MAX):
             self._left_out[outcome] += 1
             return
@@ -84,6 +84,8 @@ class _RateLimitedLog:
             "path": _escaped(scope["path"]),
             "request_id": request_id_of(scope).decode(),
         }
+        if statement:
+            fields["statement"] = _escaped(statement)
         _log.info(self._event, extra=fields)
 
     def _end_window(self) -> None:

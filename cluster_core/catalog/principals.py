@@ -47,7 +47,7 @@ class Principals:
         accounts = credentials.accounts
         self.is_open: Final = credentials.is_open
         self.users: Final = {user.name: user for user in accounts.users}
-        self._roles = accounts.roles_by_name()
+        self.roles: Final = accounts.roles_by_name()
         self._keys = {key.digest[:8]: (key, key_principal(key)) for key in credentials.keys}
         for limited in accounts.limited_keys:
             key = limited.key
@@ -69,9 +69,7 @@ class Principals:
     def _resolve(self, user: User) -> Principal:
         roles = (*user.roles, PUBLIC)
         held = () if user.must_change_password else roles
-        grants = (
-            grant for role in held if role in self._roles for grant in self._roles[role].grants
-        )
+        grants = (grant for role in held if role in self.roles for grant in self.roles[role].grants)
         return Principal(
             user.name,
             USER_PREFIX + user.name,

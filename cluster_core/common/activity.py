@@ -12,6 +12,7 @@ from cluster_core.common.principals import UNRESTRICTED, Principal
 
 __all__ = [
     "DATABASE",
+    "SYSTEM_DATABASE",
     "ClientInfo",
     "RunningTransaction",
     "RunningTransactions",
@@ -21,6 +22,8 @@ __all__ = [
 
 DATABASE: Final = "neo4j"
 """The name of a cluster's only database, which is the default of Neo4j's drivers."""
+SYSTEM_DATABASE: Final = "system"
+"""The database for administration commands. It has no graph."""
 
 
 @dataclass(slots=True)

@@ -1,11 +1,13 @@
-"""Facts about a server and its cluster that Cypher can list: identity, settings and API keys."""
+"""What Cypher can list or change beyond a graph: identity, settings, users and databases."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, NamedTuple, Protocol
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, Protocol
 
-__all__ = ["COMPATIBLE_VERSION", "Deployment", "Setting"]
+from cluster_core.common.activity import ClientInfo
+
+__all__ = ["COMPATIBLE_VERSION", "Administration", "Deployment", "Setting"]
 
 COMPATIBLE_VERSION: Final = "5.26.0"
 """The Neo4j version in ``dbms.components()``, from which libraries choose their dialect."""
@@ -24,22 +26,25 @@ class Setting(NamedTuple):
     """Returns why the server would not start with this value, or None if it would."""
 
 
-class _Key(Protocol):
-    @property
-    def id(self) -> str: ...
+class Administration(Protocol):
+    """Users, roles, privileges and databases, by the names that Cypher's parser gives."""
 
-    @property
-    def name(self) -> str: ...
+    async def execute(
+        self, command: str, arguments: Mapping[str, Any], client: ClientInfo, deadline: float
+    ) -> bool:
+        """Execute an authorized command atomically. Return False if it changed nothing."""
+        ...
 
-    @property
-    def role(self) -> str: ...
+    async def show(
+        self, subject: str, arguments: Sequence[Any], client: ClientInfo, deadline: float
+    ) -> list[dict[str, Any]]:
+        """Return the rows of a listing, as far as ``client`` may see them."""
+        ...
 
 
 class Deployment(NamedTuple):
     cluster_id: str
+    database: str
+    """The name of the statement's database."""
     settings: Callable[[], Sequence[Setting]]
-    api_keys: Callable[[float], Awaitable[Sequence[_Key]]]
-    """Takes a deadline, and returns the keys that have not been revoked."""
-    bolt_address: Callable[[], str | None]
-    is_writable: Callable[[], bool]
-    """Returns False on a standby, on a fenced primary and during a restore."""
+    administration: Administration

@@ -20,17 +20,21 @@ from msgspec.structs import replace
 
 from cluster_core.columns.data_file import CacheFailed, NoRoom
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.redaction import password_offset
+from cluster_core.cypher.administration import AdministrationProgram
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.binder.review import review
+from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.explain import explained
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Review
-from cluster_core.cypher.parser.clauses import Query
+from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.queries import Plan, plan_statement
 from cluster_core.cypher.procedures import PROCEDURES
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.pipeline import flow
@@ -64,7 +68,7 @@ async def prepare(text: str, limits: LimitConfig, database: int = 0) -> Program:
     if program is None:
         _require_short(text, limits)
         program = await _in_thread_if_long(len(text), partial(_program, text, limits))
-        if isinstance(program, _QueryProgram):
+        if isinstance(program, _QueryProgram) and password_offset(text) is None:
             _programs.keep((database, text), program)
     return program
 
@@ -88,12 +92,33 @@ def review_of(program: Program) -> Review:
     return program.review if isinstance(program, _QueryProgram) else NOTHING_TO_REVIEW
 
 
-def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
+def _program(text: str, limits: LimitConfig) -> Program:
     statement = parse(text, limits.cypher_tokens_max)
-    if isinstance(statement.body, Query):
-        return _QueryProgram(text, statement.body, statement.mode, limits)
     arguments = partial(_QueryProgram, text, mode="run", limits=limits)
-    return SchemaProgram(statement.body, statement.mode, arguments)
+    program: _QueryProgram | SchemaProgram | AdministrationProgram
+    if isinstance(statement.body, Query):
+        program = _QueryProgram(text, statement.body, statement.mode, limits)
+    elif isinstance(statement.body, Administration):
+        program = AdministrationProgram(statement.body, statement.mode, arguments)
+    else:
+        program = SchemaProgram(statement.body, statement.mode, arguments)
+    if statement.use or statement.inner_use:
+        needs = program.requirements._replace(use=statement.use, inner_use=statement.inner_use)
+        program.requirements = needs
+        if statement.use:
+            needs.database_in(statement.use)  # refuses a graph statement on `system`
+    return program
+
+
+def _privileges(info: StatementInfo, mode: str) -> set[str]:
+    """A plan shows estimates of the graph, so ``EXPLAIN`` reads. As in Neo4j, even ``RETURN 1``
+    needs a database."""
+    privileges = {"access"} if info.privileges is None else set(info.privileges)
+    if info.graphs:
+        privileges |= {"access", "read"}
+    if info.has_updates or info.reads_files:
+        privileges |= {"access", "write"}
+    return privileges & {"access", "read"} if mode == "explain" else privileges
 
 
 async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
@@ -118,6 +143,7 @@ class _QueryProgram:
         self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
         self.reads_files = self._info.reads_files and mode != "explain"
         batching = sum(it.in_transactions for it in self._info.procedures)
+        self.requirements = Requirements.of(_privileges(self._info, mode))
         self.is_autonomous = self.in_transactions and batching == self._info.writes_in_transactions
 
     @property
@@ -275,9 +301,7 @@ class _ProgramCache:
         self._by_text: OrderedDict[tuple[int, str], _QueryProgram] = OrderedDict()
         self._characters = 0
 
-    def find(
-        self, key: tuple[int, str], limits: LimitConfig
-    ) -> _QueryProgram | SchemaProgram | None:
+    def find(self, key: tuple[int, str], limits: LimitConfig) -> Program | None:
         program = self._by_text.get(key)
         if program is None or not program.is_current:
             return None

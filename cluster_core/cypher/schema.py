@@ -10,6 +10,7 @@ from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.index_creation import checked_name, create_index
 from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex, Item, Projection, Query
 from cluster_core.cypher.parser.expressions import Constant, MapOf, Parameter
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import Access, PlanStep, Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
@@ -31,6 +32,15 @@ class SchemaProgram:
         arguments = _arguments(command)
         self._arguments = None if arguments is None else prepare(arguments)
         self.access: Access = "read" if mode == "explain" else "schema"
+        changed = "constraint" if command.is_constraint else "index"
+        # The options may hold a subquery.
+        privileges = {
+            "access",
+            *(self._arguments.requirements.privileges if self._arguments else ()),
+        }
+        self.requirements = Requirements.of(
+            privileges if mode == "explain" else privileges | {changed}
+        )
 
     async def run(
         self,

@@ -11,6 +11,7 @@ from cluster_core.common.types import Timestamp
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.notifications import Notification
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.scan.results import ServedConsistency
@@ -29,7 +30,7 @@ __all__ = [
 ]
 
 Access = Literal["read", "write", "schema"]
-"""The access that a statement's text requires: that of a reader, a writer or an admin."""
+"""What a statement changes. "schema" also stands for users, roles and databases."""
 Execution = Literal["columns", "rows", "both"]
 
 
@@ -60,6 +61,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     plan: PlanStep | None = None
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
+    system_updates: int = 0
     size_bytes: int = 0
     """The approximate size of ``rows`` in memory."""
     has_more: bool = False
@@ -73,6 +75,9 @@ class Program(Protocol):
 
     @property
     def access(self) -> Access: ...
+
+    @property
+    def requirements(self) -> Requirements: ...
 
     @property
     def in_transactions(self) -> bool:
@@ -140,6 +145,8 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     timestamp: Timestamp
     """The commit timestamp, or the snapshot's if nothing was committed."""
     effects: Effects = msgspec.field(default_factory=Effects)
+    system_updates: int = 0
+    """1 if an administration command changed anything."""
     bound: str | None = None
     plan: PlanStep | None = None
     scanned: int = 0

@@ -388,6 +388,14 @@ class Store(Protocol):
 
     def deployment(self) -> Deployment: ...
 
+    async def administer(self, command: str, arguments: Mapping[str, Datum]) -> bool:
+        """Execute an administration command at once. Return False if it changed nothing."""
+        ...
+
+    async def listing(self, subject: str, arguments: Sequence[Datum]) -> list[dict[str, Datum]]:
+        """Return the users, roles, privileges or databases that the client may see."""
+        ...
+
     def client(self) -> ClientInfo:
         """Return the client that sent the statement."""
         ...

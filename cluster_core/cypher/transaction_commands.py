@@ -104,6 +104,7 @@ TRANSACTION_COMMANDS: Final = {
         dict.fromkeys(_COLUMNS, Kind.ANY),
         _show,
         optional=1,
+        privilege=None,
         brief=tuple(DEFAULT_COLUMNS),
     ),
     "terminate": Procedure(
@@ -111,5 +112,6 @@ TRANSACTION_COMMANDS: Final = {
         _TAKES,
         dict.fromkeys(("transactionId", "username", "message"), Kind.STRING),
         _terminate,
+        privilege=None,
     ),
 }

@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Protocol
 
-from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.index_backfill import IndexBackfill
@@ -15,7 +14,9 @@ from cluster_core.catalog.key_claims import KeyClaims
 from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.unique_backfill import UniqueBackfill
+from cluster_core.catalog.users import Users
 from cluster_core.columns.folder import Folder
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock
@@ -103,7 +104,7 @@ class Shared(Protocol):
     replica_tables: ReplicaTables
     divergences: Divergences
     credentials: CredentialTable
-    api_keys: ApiKeys
+    users: Users
     comparison: ConsistencyChecker
     activity: ClusterActivity
     budgets: Budgets
@@ -291,6 +292,8 @@ class Database:
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
         from cluster_core.columns.saved import SavedGenerations
+        from cluster_core.coordinator.administration.context import Catalog
+        from cluster_core.coordinator.administration.service import CatalogAdministration
         from cluster_core.coordinator.column_cache import ColumnCache, History
         from cluster_core.coordinator.statements.execution.context import StatementContext
         from cluster_core.coordinator.statements.execution.statements import Statements
@@ -328,10 +331,21 @@ class Database:
             CsvFiles(self.config.imports, self._server.http_get),
             Deployment(
                 self._server.initial_cluster.cluster_id,
+                DATABASE,
                 self._server.settings,
-                self._server.api_keys.list,
-                lambda: self._server.member_directory.place_of(self._server.node_id).bolt_address,
-                lambda: self.mode().name == "open",
+                CatalogAdministration(
+                    Catalog(
+                        self._server.users,
+                        self._server.credentials,
+                        self._server.initial_cluster.cluster_id,
+                        lambda: (
+                            self._server.member_directory.place_of(
+                                self._server.node_id
+                            ).bolt_address
+                        ),
+                        lambda: self.mode().name == "open",
+                    )
+                ),
             ),
             self.searches,
             self._server.budgets.governor,

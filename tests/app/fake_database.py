@@ -42,6 +42,7 @@ from cluster_core.common.status import (
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.execution.delete_all import Cleared
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.errors import DependencyFailed, KotobaError, NotFound, Unavailable
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation
@@ -290,7 +291,8 @@ class FakeDatabase:
         self, statement: str, parameters: Mapping[str, Any] | None = None, **how: Any
     ) -> Statement:
         access = {"CREATE": "write", "DROP": "schema"}.get(statement.partition(" ")[0], "read")
-        program: Any = SimpleNamespace(access=access, reads_files=False)
+        needs = Requirements.of({"access", "index" if access == "schema" else access})
+        program: Any = SimpleNamespace(access=access, reads_files=False, requirements=needs)
         return Statement(statement, program, parameters or {}, 0, **how)
 
     async def execute_cypher(self, statement: Statement, **how: Any) -> CypherResult:

@@ -54,10 +54,10 @@ async def test_a_value_is_checked_as_at_startup(node):
 
 
 async def test_the_role_of_a_key_decides_which_procedures_are_executable(node):
-    modes = "YIELD mode, admin RETURN collect(DISTINCT [mode = 'WRITE', admin])"
-    read, write, administer = [False, False], [True, False], [False, True]
-    every = [read, administer, write, [True, True]]
-    allowed = {"admin": every, "writer": [read, write], "reader": [read]}
+    modes = "YIELD mode, admin RETURN collect(DISTINCT [mode, admin])"
+    read, write = [["DBMS", False], ["READ", False]], [["WRITE", False]]
+    every = sorted([*read, *write, ["DBMS", True], ["SCHEMA", False]])
+    allowed = {"admin": every, "writer": read + write, "reader": read}
     for role, expected in allowed.items():
         key = await node.create_key(f"a_{role}", role, sha256(role.encode()).digest())
         run = partial(node.execute_cypher, client=ClientInfo(key.name, key.id, role == "admin"))

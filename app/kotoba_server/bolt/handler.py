@@ -13,7 +13,7 @@ from secrets import token_hex
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
@@ -33,8 +33,6 @@ from kotoba_server.bolt.packstream import Structure, pack, unpack
 from kotoba_server.bolt.results import OpenResult, scalar_records
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
-    DATABASE,
-    SYSTEM_DATABASE,
     NotificationFilter,
     bookmark_of,
     greeting,
@@ -57,7 +55,7 @@ from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
 if TYPE_CHECKING:
-    from cluster_core.cypher.statements import CypherResult, CypherTransaction
+    from cluster_core.cypher.statements import CypherResult, CypherTransaction, Statement
 
 __all__ = ["OUT_BYTES", "BoltHandler"]
 
@@ -71,8 +69,11 @@ _COUNTED: Final = ("RUN", "COMMIT")
 """Messages counted in the request metrics. Failures are always counted."""
 
 _DONE: Final = success({})
-_BEGUN: Final = success({"db": DATABASE})
 _HAS_MORE: Final = success({"has_more": True})
+
+
+def _no_database() -> NoDatabase:
+    return NoDatabase(f"Database does not exist. A cluster has one graph, {DATABASE}")
 
 
 class BoltHandler:
@@ -114,6 +115,8 @@ class BoltHandler:
         self._is_admitted = False
         """True while it holds one of the key's read slots: from BEGIN or RUN until that ends."""
         self._transaction: CypherTransaction | None = None
+        self._session_database = DATABASE
+        """The database that BEGIN or RUN names, or else the home database."""
         self._isolation = Isolation()
         self._default_filter = self._filter = NotificationFilter()
         """The notification filters of the connection and of the current transaction."""
@@ -209,7 +212,7 @@ class BoltHandler:
                 response = await self._take(request.wanted, sends=type(request) is messages.Pull)
             case messages.Begin():
                 self._begin(request.options)
-                response = _BEGUN
+                response = success({"db": self._session_database})
             case messages.Commit():
                 response = await self._commit()
             case messages.Route():
@@ -324,23 +327,33 @@ class BoltHandler:
         self._admit()
         if self._transaction is None:
             self._apply_options(run.options)
-        result = await self._execute(run)
-        assert not result.truncated
-        bookmark = bookmark_of(result.session) if self._transaction is None else None
-        self._has_committed = self._commits and self._transaction is None
-        number = self.session.open(OpenResult(result, bookmark, self._claim.hand_over()))
-        took_ms = round(result.elapsed_ms)
-        return success(
-            {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
-        )
-
-    async def _execute(self, run: messages.Run) -> CypherResult:
         statement = await self._database.prepare_cypher(
             run.statement, run.parameters, integer_ids=True
         )
+        needs = statement.program.requirements
+        database = needs.database_in(self._session_database)
+        result = await self._execute(statement, database, run.options)
+        assert not result.truncated
+        bookmark = bookmark_of(result.session) if self._transaction is None else None
+        self._has_committed = self._commits and self._transaction is None
+        database = SYSTEM_DATABASE if needs.command else database
+        number = self.session.open(OpenResult(result, bookmark, self._claim.hand_over(), database))
+        took_ms = round(result.elapsed_ms)
+        return success(
+            {
+                "fields": list(result.columns),
+                "t_first": took_ms,
+                "qid": number,
+                "db": self._session_database,
+            }
+        )
+
+    async def _execute(self, statement: Statement, database: str, options: Options) -> CypherResult:
         kind = statement.required_access
         writes = kind in ("write", "schema")
-        with self._access.authorizing_statement(self._scope, kind):
+        with self._access.authorizing_statement(self._scope, statement, database):
+            if database != DATABASE and statement.program.requirements.uses_graph:
+                raise _no_database()  # a user's home database need not exist
             if writes and self._isolation.read_only:
                 advice = "use a write transaction"
                 if self._isolation.consistency != "strong":
@@ -357,9 +370,9 @@ class BoltHandler:
                     consistency=self._isolation.consistency,
                     session=self._isolation.session,
                     max_staleness_ms=self._isolation.max_staleness_ms,
-                    timeout_ms=self._timeout_of(run.options),
+                    timeout_ms=self._timeout_of(options),
                     stream=True,
-                    client=self._new_client(run.options),
+                    client=self._new_client(options),
                 )
 
     async def _commit(self) -> bytes:
@@ -389,7 +402,7 @@ class BoltHandler:
                 return _HAS_MORE
         self.session.close(wanted.qid)
         notifications = self._filter.select(result.notifications)
-        summary = summary_of(result.part, notifications, self.session.version)
+        summary = summary_of(result.part, notifications, self.session.version, result.database)
         if result.bookmark is not None:
             summary["bookmark"] = result.bookmark
         return success(summary)
@@ -442,10 +455,7 @@ class BoltHandler:
     async def _route(self, route: messages.Route) -> dict[str, Any]:
         self._admit()
         options = route.options or Options()
-        is_system = (options.db or "").lower() == SYSTEM_DATABASE
-        self._apply_options(
-            Options(db=None if is_system else options.db, imp_user=options.imp_user)
-        )
+        self._apply_options(Options(db=options.db, imp_user=options.imp_user))
         return routing_table(
             options.db and options.db.lower(),
             await self._database.ready_bolt_addresses(),
@@ -454,8 +464,10 @@ class BoltHandler:
         )
 
     def _apply_options(self, options: Options) -> None:
-        if options.db and options.db.lower() != DATABASE:
-            raise NoDatabase(f"Database does not exist. A cluster has one database, {DATABASE}")
+        name = options.db.lower() if options.db else identity_of(self._scope).home or DATABASE
+        if options.db and name not in (DATABASE, SYSTEM_DATABASE):
+            raise _no_database()
+        self._session_database = name
         if options.imp_user:
             raise Forbidden("Impersonation is not supported. Log on as that user")
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)

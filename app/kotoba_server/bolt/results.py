@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster_core.common.activity import DATABASE
 from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
 from kotoba_server.bolt.messages import RECORD_HEAD
 from kotoba_server.bolt.packstream import list_head, pack_scalars
@@ -24,13 +25,18 @@ _CHUNK_SIZE: Final = struct.Struct(">H")
 class OpenResult:
     """A cursor over a result, or over the current ``part`` of a streamed result.
 
-    ``bookmark`` goes into the summary. A statement in a transaction has none. ``claim`` is the
-    memory of its parameters.
+    ``bookmark`` and ``database`` go into the summary. A statement in a transaction has no bookmark.
+    ``claim`` is the memory of its parameters.
     """
 
     def __init__(
-        self, part: CypherResult, bookmark: str | None = None, claim: Claim | None = None
+        self,
+        part: CypherResult,
+        bookmark: str | None = None,
+        claim: Claim | None = None,
+        database: str = DATABASE,
     ) -> None:
+        self.database: Final = database
         self._claim = claim
         self.part = part
         self.notifications: Final = part.notifications

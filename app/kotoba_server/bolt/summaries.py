@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
 __all__ = [
     "DATABASE",
-    "SYSTEM_DATABASE",
     "NotificationFilter",
     "bookmark_of",
     "greeting",
@@ -30,9 +29,6 @@ __all__ = [
     "session_in",
     "summary_of",
 ]
-
-SYSTEM_DATABASE: Final = "system"
-"""Drivers request its routing table to verify credentials. It accepts no statements."""
 
 RECEIVE_TIMEOUT_S: Final = 15
 """A driver abandons a connection that is silent for this long during a request. That leaves a
@@ -94,7 +90,7 @@ def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
 
 
 def summary_of(
-    result: CypherResult, notifications: Sequence[Notification], version: Version
+    result: CypherResult, notifications: Sequence[Notification], version: Version, database: str
 ) -> dict[str, Any]:
     """Build the summary that follows the last row."""
     writes = "rw" if result.columns else "w"
@@ -103,11 +99,16 @@ def summary_of(
             result.explained_access or result.access
         ],
         "t_last": 0,
-        "db": DATABASE,
+        "db": database,
     }
     counts = msgspec.structs.asdict(result.effects).items()
     if counters := {name.replace("_", "-"): count for name, count in counts if count}:
         summary["stats"] = {**counters, "contains-updates": True}
+    if result.system_updates:
+        summary["stats"] = {
+            "system-updates": result.system_updates,
+            "contains-system-updates": True,
+        }
     if result.plan is not None:
         summary["plan" if result.plan.rows is None else "profile"] = _operator(result.plan)
     return summary | _notification_metadata(_outcome(result), notifications, version)

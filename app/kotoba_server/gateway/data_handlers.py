@@ -23,7 +23,7 @@ from cluster_core.graph.evaluation.keyed_operations import FindingOperation, Mer
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
-from kotoba_server.gateway.access import Access, client_of, identity_of, used_by
+from kotoba_server.gateway.access import Access, client_of, database_of, identity_of, used_by
 from kotoba_server.gateway.entity_reads import (
     await_strong,
     is_explicitly_strong,
@@ -281,7 +281,8 @@ class DataHandlers:
             raise invalid("session", "applies only to read-only statements")
         client = client_of(scope)
         client.wants_notifications = True
-        with self._access.authorizing_statement(scope, kind):
+        database = statement.program.requirements.database_in(database_of(scope))
+        with self._access.authorizing_statement(scope, statement, database):
             running = self._database.execute_cypher(
                 statement,
                 consistency=request.consistency,
@@ -322,7 +323,8 @@ class DataHandlers:
                 raise invalid("header.idempotency-key", "does not apply inside a transaction")
             statement = await self._database.prepare_cypher(request.statement, parameters)
             kind = statement.required_access
-            with self._access.authorizing_statement(scope, kind):
+            database = statement.program.requirements.database_in(database_of(scope))
+            with self._access.authorizing_statement(scope, statement, database):
                 running = transaction.run(statement)
                 # A schema command commits at once, so it must not be cancelled.
                 return await (running if kind == "schema" else while_connected(receive, running))

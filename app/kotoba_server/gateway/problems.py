@@ -221,7 +221,10 @@ def shutdown_response(scope: Mapping[str, Any]) -> HttpResponse:
     It closes the connection. A read gets 503; a write gets 504 because its outcome is unknown.
     """
     error: KotobaError
-    if scope["method"] in ("GET", "HEAD") or scope["state"]["need"].role == "reader":
+    state = scope["state"]
+    if scope["method"] in ("GET", "HEAD") or (
+        state["need"].role == "reader" and not state.get("writes")
+    ):
         error = Unavailable("This server has stopped. Retry at another server")
     else:
         error = OutcomeUnknown(

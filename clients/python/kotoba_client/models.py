@@ -347,6 +347,8 @@ class CypherStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
     indexes_removed: int
     constraints_added: int
     constraints_removed: int
+    system_updates: int | None = None
+    """1 if an administration command changed anything."""
     scanned: int
     elapsed_ms: float
     consistency: CypherStatisticsConsistency

@@ -2142,6 +2142,12 @@ export interface components {
              */
             constraints_removed: number;
             /**
+             * System Updates
+             * Format: int64
+             * @description 1 if an administration command changed anything.
+             */
+            system_updates?: number;
+            /**
              * Scanned
              * Format: int64
              */

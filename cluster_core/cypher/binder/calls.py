@@ -38,6 +38,7 @@ def bind_call(
     if procedure.in_transactions and (scope.info.depth or call.optional):
         message = f"{procedure.name}() commits batches, so it cannot be optional or in a subquery"
         raise syntax_error("InvalidClauseComposition", message, call.start)
+    scope.info.privileges = procedure.privileges.union(scope.info.privileges or ())
     scope.info.graphs += procedure.scans_graph
     scope.info.writes += procedure.writes
     scope.info.writes_in_transactions += procedure.in_transactions

@@ -148,6 +148,7 @@ class _Branch:
                 return self._subquery(clause)
             case tree.CallProcedure():
                 return bind_call(clause, scope, alone=self.alone)
+        self.info.has_updates = True
         return _writing(clause, scope)
 
     def _projection(self, clause: tree.Projection) -> bound_tree.Clause:

@@ -33,6 +33,8 @@ class StatementInfo:
     labels: set[str] = field(default_factory=set)
     types: set[str] = field(default_factory=set)
     procedures: list[Procedure] = field(default_factory=list)
+    privileges: set[str] | None = None
+    """Those of its procedures and listings. None if it has neither."""
     has_choices: bool = False
     """True if some pattern has several possible plans, so the planner needs statistics."""
     graphs: int = 0
@@ -42,6 +44,8 @@ class StatementInfo:
     """
     writes: int = 0
     """The number of updating clauses."""
+    has_updates: bool = False
+    """True if not only procedures write."""
     prefix_clauses: int = 0
     prefix_uses: int = 0
     """The numbers of clauses and of ``uses`` before the first clause that writes."""

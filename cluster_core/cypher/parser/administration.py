@@ -1,46 +1,340 @@
-"""Recognizes Neo4j's unsupported administration commands, to say why they are refused."""
+"""Parser of administration commands: users, roles, privileges and databases.
+
+A command becomes its name and a map of arguments, which are constants and parameters. A ``SHOW``
+becomes the subject and the arguments of a listing (``procedures/administration.py``).
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from itertools import product
-from typing import Final
+from typing import Final, TypeAlias
 
+from cluster_core.cypher.parser.clauses import Administration
+from cluster_core.cypher.parser.expression_parser import ExpressionParser
+from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Parameter
+from cluster_core.cypher.parser.lexer import END, PARAMETER, STRING
 from cluster_core.cypher.parser.token_stream import TokenStream
 
-__all__ = ["refuse_administration"]
+__all__ = ["administration_command", "shown_administration"]
 
-_VERBS: Final = ("CREATE", "CREATE OR REPLACE", "DROP", "SHOW", "ALTER", "RENAME")
-_DATABASES: Final = ("DATABASE", "DATABASES", "COMPOSITE DATABASE", "ALIAS", "ALIASES")
-_USERS: Final = ("USER", "USERS", "CURRENT USER", "ROLE", "ROLES", "PRIVILEGE", "PRIVILEGES")
-_SHOWN: Final = (("USER", "DEFINED"), ("CURRENT", "USER"), ("DATABASE",), ("DATABASES",))
-"""The supported subjects of ``SHOW`` that begin like an unsupported one."""
+_Arguments: TypeAlias = dict[str, Expression]
+_Shown: TypeAlias = tuple[str, list[Expression]]
 
-_COMMANDS: Final = {
+
+def administration_command(parser: ExpressionParser) -> Administration | None:
+    """Parse such a command, or return None without consuming a token.
+
+    ``CREATE user = (…)`` names a path, and is not one.
+    """
+    start = parser.token.start
+    keys = tuple(parser.keys[parser.position : parser.position + _WORDS_MAX + 1])
+    for count in reversed(range(1, len(keys))):
+        words = keys[:count]
+        if keys[count] == "=":
+            continue
+        if words in _REFUSED:
+            raise parser.unsupported(_REFUSED[words])
+        if words in _COMMANDS:
+            name, read = _COMMANDS[words]
+            parser.expect(*words)
+            return parser.placed(Administration(name, read(parser)), start)
+    return None
+
+
+# Names.
+
+
+def _parameter(parser: TokenStream) -> Parameter:
+    token = parser.take()
+    return Parameter(token.text, start=token.start, end=token.end)
+
+
+def _name(parser: TokenStream) -> Expression:
+    return _parameter(parser) if parser.key == PARAMETER else Constant(parser.name())
+
+
+def _database(parser: TokenStream) -> Expression:
+    if parser.key == PARAMETER:
+        return _parameter(parser)
+    return Constant(".".join(parser.separated(lambda: parser.name("the name of a database"), ".")))
+
+
+def _names(parser: TokenStream, read: Callable[[TokenStream], Expression] = _name) -> Expression:
+    return ListOf(parser.separated(lambda: read(parser)))
+
+
+def _accept_noun(parser: TokenStream, singular: str) -> bool:
+    return parser.accept(singular) or parser.accept(f"{singular}S")
+
+
+def _created(parser: TokenStream, name: Expression, *, replace: bool) -> _Arguments:
+    if replace and parser.sees("IF", "NOT", "EXISTS"):
+        raise parser.refusal("a command cannot have both `OR REPLACE` and `IF NOT EXISTS`")
+    if_not_exists = parser.accept("IF", "NOT", "EXISTS")
+    return {"name": name, "or_replace": Constant(replace), "if_not_exists": Constant(if_not_exists)}
+
+
+def _existing(parser: TokenStream) -> _Arguments:
+    return {"name": _name(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+
+
+def _renamed(parser: TokenStream) -> _Arguments:
+    arguments = _existing(parser)
+    parser.expect("TO")
+    return arguments | {"new_name": _name(parser)}
+
+
+# Users and roles.
+
+_ONLY_PASSWORDS: Final = (
+    "a user authenticates only by a password that SET PASSWORD gives as plaintext"
+)
+
+
+def _password(parser: TokenStream) -> Expression:
+    if parser.key == PARAMETER:
+        return _parameter(parser)
+    if parser.key != STRING:
+        raise parser.unexpected("a password as a string or a parameter")
+    return Constant(parser.take().text)
+
+
+def _change_required(parser: TokenStream) -> _Arguments:
+    is_required = not parser.accept("NOT")
+    parser.expect("REQUIRED")
+    return {"must_change_password": Constant(is_required)}
+
+
+def _user_setting(parser: TokenStream) -> _Arguments:
+    """Parse what follows ``SET``."""
+    if parser.key in ("ENCRYPTED", "AUTH"):
+        raise parser.unsupported(_ONLY_PASSWORDS)
+    if parser.accept("PASSWORD", "CHANGE"):
+        return _change_required(parser)
+    if parser.accept("PASSWORD") or parser.accept("PLAINTEXT", "PASSWORD"):
+        password = _password(parser)
+        return {"password": password} | (
+            _change_required(parser) if parser.accept("CHANGE") else {}
+        )
+    if parser.accept("HOME", "DATABASE"):
+        return {"home": _database(parser)}
+    if not parser.accept("STATUS"):
+        raise parser.unexpected("`PASSWORD`, `STATUS` or `HOME DATABASE`")
+    if parser.key not in ("ACTIVE", "SUSPENDED"):
+        raise parser.unexpected("`ACTIVE` or `SUSPENDED`")
+    return {"is_suspended": Constant(parser.take().key == "SUSPENDED")}
+
+
+def _user_settings(parser: TokenStream) -> _Arguments:
+    settings: _Arguments = {}
+    while parser.accept("SET"):
+        setting = _user_setting(parser)
+        if not settings.keys().isdisjoint(setting):
+            raise parser.refusal("a command can set each attribute of a user only once")
+        settings |= setting
+    return settings
+
+
+def _create_user(parser: TokenStream, *, replace: bool = False) -> _Arguments:
+    parser.is_secret = True
+    arguments = _created(parser, _name(parser), replace=replace) | _user_settings(parser)
+    if "password" not in arguments:
+        raise parser.unexpected("`SET PASSWORD`")
+    return arguments
+
+
+def _alter_user(parser: TokenStream) -> _Arguments:
+    parser.is_secret = True
+    arguments = _existing(parser)
+    if parser.sees("REMOVE", "AUTH") or parser.sees("REMOVE", "ALL"):
+        raise parser.unsupported(_ONLY_PASSWORDS)
+    removes_home = parser.accept("REMOVE", "HOME", "DATABASE")
+    if not removes_home and parser.key != "SET":
+        raise parser.unexpected("`SET` or `REMOVE HOME DATABASE`")
+    return arguments | {"removes_home": Constant(removes_home)} | _user_settings(parser)
+
+
+def _alter_current_user(parser: TokenStream) -> _Arguments:
+    parser.is_secret = True
+    parser.expect("SET", "PASSWORD", "FROM")
+    old_password = _password(parser)
+    parser.expect("TO")
+    return {"old": old_password, "new": _password(parser)}
+
+
+def _create_role(parser: TokenStream, *, replace: bool = False) -> _Arguments:
+    arguments = _created(parser, _name(parser), replace=replace)
+    return arguments | ({"copy_of": _name(parser)} if parser.accept("AS", "COPY", "OF") else {})
+
+
+def _assignment(parser: TokenStream, preposition: str) -> _Arguments:
+    if parser.sees("MANAGEMENT", "ON"):
+        raise parser.unsupported(_TOO_FINE)
+    roles = _names(parser)
+    parser.expect(preposition)
+    return {"roles": roles, "users": _names(parser)}
+
+
+# Privileges.
+
+_TOO_FINE: Final = (
+    "only these privileges exist, each for whole databases: ACCESS, INDEX MANAGEMENT, "
+    "CONSTRAINT MANAGEMENT and ALL ON DATABASE, and MATCH {*}, WRITE and ALL ON GRAPH"
+)
+_PRIVILEGES: Final[dict[tuple[str, str], tuple[str, ...]]] = {
+    (phrase, target): privileges
+    for target, privileges, phrases in (
+        ("DATABASE", ("access",), ["ACCESS"]),
+        ("DATABASE", ("index",), ["INDEX", "INDEXES", "INDEX MANAGEMENT", "INDEXES MANAGEMENT"]),
+        ("DATABASE", ("constraint",), ["CONSTRAINT", "CONSTRAINT MANAGEMENT"]),
+        ("DATABASE", ("constraint",), ["CONSTRAINTS", "CONSTRAINTS MANAGEMENT"]),
+        (
+            "DATABASE",
+            ("access", "index", "constraint"),
+            ["ALL", "ALL PRIVILEGES", "ALL DATABASE PRIVILEGES"],
+        ),
+        ("GRAPH", ("read",), ["MATCH { * }"]),
+        ("GRAPH", ("write",), ["WRITE"]),
+        ("GRAPH", ("read", "write"), ["ALL", "ALL PRIVILEGES", "ALL GRAPH PRIVILEGES"]),
+    )
+    for phrase in phrases
+}
+"""The privileges that the words before ``ON`` stand for, with the kind of target after it."""
+
+
+def _privilege(parser: TokenStream, preposition: str) -> _Arguments:
+    too_fine, words = parser.unsupported(_TOO_FINE), []
+    while parser.key not in ("ON", END):
+        words.append(parser.take().key)
+    if not parser.accept("ON"):
+        raise parser.unexpected("`ON` after a privilege, or `ROLE` before the names of roles")
+    is_home = parser.accept("HOME")
+    privileges = _PRIVILEGES.get((" ".join(words), parser.key.removesuffix("S")))
+    if privileges is None:
+        raise too_fine
+    parser.take()
+    arguments: _Arguments = {"privileges": ListOf([Constant(name) for name in privileges])}
+    if is_home or parser.accept("*"):
+        arguments["scope"] = Constant("home" if is_home else "all")
+    else:
+        arguments["databases"] = _names(parser, _database)
+    if privileges == ("read",) and (
+        parser.accept("ELEMENT", "*") or parser.accept("ELEMENTS", "*")
+    ):
+        parser.accept("(", "*", ")")
+    if parser.key.removesuffix("S") in ("ELEMENT", "NODE", "RELATIONSHIP", "FOR"):
+        raise parser.unsupported(_TOO_FINE)
+    parser.expect(preposition)
+    return arguments | {"roles": _names(parser)}
+
+
+# The tables of commands.
+
+_Reader: TypeAlias = Callable[[ExpressionParser], _Arguments]
+
+_GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
+    "CREATE USER": {
+        "CREATE USER": _create_user,
+        "CREATE OR REPLACE USER": partial(_create_user, replace=True),
+    },
+    "ALTER USER": {"ALTER USER": _alter_user},
+    "ALTER CURRENT USER": {"ALTER CURRENT USER": _alter_current_user},
+    "RENAME USER": {"RENAME USER": _renamed},
+    "DROP USER": {"DROP USER": _existing},
+    "CREATE ROLE": {
+        "CREATE ROLE": _create_role,
+        "CREATE OR REPLACE ROLE": partial(_create_role, replace=True),
+    },
+    "RENAME ROLE": {"RENAME ROLE": _renamed},
+    "DROP ROLE": {"DROP ROLE": _existing},
+    "GRANT ROLE": dict.fromkeys(
+        ("GRANT ROLE", "GRANT ROLES"), partial(_assignment, preposition="TO")
+    ),
+    "REVOKE ROLE": dict.fromkeys(
+        ("REVOKE ROLE", "REVOKE ROLES"), partial(_assignment, preposition="FROM")
+    ),
+    "GRANT PRIVILEGE": {"GRANT": partial(_privilege, preposition="TO")},
+    "REVOKE PRIVILEGE": dict.fromkeys(
+        ("REVOKE", "REVOKE GRANT"), partial(_privilege, preposition="FROM")
+    ),
+}
+"""For each command: the words that can begin it, and the parser of the rest."""
+
+_VERBS: Final = ("CREATE", "CREATE OR REPLACE", "DROP", "ALTER", "RENAME")
+_REFUSALS: Final = {
     "a cluster has one graph, and no commands that manage databases": (
-        *product((*_VERBS, "START", "STOP"), _DATABASES),
+        *product((*_VERBS, "START", "STOP"), ("DATABASE", "COMPOSITE DATABASE")),
+        *product((*_VERBS, "SHOW"), ("ALIAS", "ALIASES")),
     ),
-    "there are no users, roles or privileges to manage: access is controlled by API keys": (
-        *product((*_VERBS, "SHOW ALL", "SHOW POPULATED", "SHOW SUPPORTED"), _USERS),
-        *product(("GRANT", "DENY", "REVOKE")),
+    "DENY is not supported: a user may do only what a role is granted, so revoke that instead": (
+        ("DENY",),
+        ("REVOKE", "DENY"),
     ),
+    "immutable privileges and roles are not supported": (
+        *product(("GRANT", "REVOKE", "CREATE", "CREATE OR REPLACE"), ("IMMUTABLE",)),
+    ),
+    _TOO_FINE: (*product(("SHOW SUPPORTED",), ("PRIVILEGE", "PRIVILEGES")),),
+    _ONLY_PASSWORDS: (*product(("SHOW",), ("USER", "USERS"), ("WITH AUTH",)),),
     "servers are managed with the `kotoba` command, not with Cypher": (
-        *product((*_VERBS, "ENABLE"), ("SERVER", "SERVERS")),
+        *product((*_VERBS, "SHOW", "ENABLE"), ("SERVER", "SERVERS")),
         *product(("DEALLOCATE", "REALLOCATE", "DRYRUN")),
     ),
 }
-_BY_KEYS: Final = {
+_COMMANDS: Final = {
+    tuple(words.split()): (name, read)
+    for name, forms in _GRAMMAR.items()
+    for words, read in forms.items()
+}
+_REFUSED: Final = {
     tuple(" ".join(phrase).split()): message
-    for message, phrases in _COMMANDS.items()
+    for message, phrases in _REFUSALS.items()
     for phrase in phrases
 }
-_WORDS_MAX: Final = max(map(len, _BY_KEYS))
+_WORDS_MAX: Final = max(map(len, [*_COMMANDS, *_REFUSED]))
 
 
-def refuse_administration(parser: TokenStream) -> None:
-    """Raise if such a command comes next. ``CREATE user = (…)`` names a path, and is not one."""
-    if any(parser.sees("SHOW", *words) for words in _SHOWN):
-        return
-    keys = tuple(parser.keys[parser.position : parser.position + _WORDS_MAX + 1])
-    for count in range(1, len(keys)):
-        if keys[count] != "=" and (message := _BY_KEYS.get(keys[:count])):
-            raise parser.unsupported(message)
+# Listings.
+
+_AFTER_NAME: Final = (",", "PRIVILEGE", "PRIVILEGES")
+
+
+def shown_administration(parser: TokenStream) -> _Shown | None:
+    """Parse what follows ``SHOW``, or return None without consuming a token."""
+    start = parser.position
+    if parser.accept("CURRENT", "USER"):
+        return "current user", []
+    if parser.accept("DEFAULT", "DATABASE"):
+        return "default database", []
+    if parser.accept("HOME", "DATABASE"):
+        return "home database", []
+    if _accept_noun(parser, "DATABASE"):
+        has_name = parser.key not in (END, ";", "YIELD", "WHERE")
+        return "databases", [_database(parser)] if has_name else []
+    if _accept_noun(parser, "USER"):
+        if parser.keys[parser.position + 1] in _AFTER_NAME:
+            return _shown_privileges(parser, "user", [_names(parser)])
+        return _shown_privileges(parser, "user", []) if parser.key in _AFTER_NAME else ("users", [])
+    is_populated = parser.accept("POPULATED")
+    is_all = not is_populated and parser.accept("ALL")
+    if _accept_noun(parser, "ROLE"):
+        if not (is_populated or is_all) and parser.keys[parser.position + 1] in _AFTER_NAME:
+            return _shown_privileges(parser, "role", [_names(parser)])
+        has_members = parser.accept("WITH", "USERS") or parser.accept("WITH", "USER")
+        return "roles with users" if has_members else "roles", [Constant(is_populated)]
+    if not is_populated and parser.key in ("PRIVILEGE", "PRIVILEGES"):
+        return _shown_privileges(parser, "role", [])
+    parser.position = start
+    return None
+
+
+def _shown_privileges(parser: TokenStream, holder: str, names: list[Expression]) -> _Shown:
+    if not _accept_noun(parser, "PRIVILEGE"):
+        raise parser.unexpected("`PRIVILEGES`")
+    if not parser.accept("AS"):
+        return f"{holder} privileges", names
+    verb = "REVOKE" if parser.accept("REVOKE") else "GRANT"
+    if not _accept_noun(parser, "COMMAND"):
+        raise parser.unexpected("`COMMANDS`")
+    return f"{holder} privileges as commands", [Constant(verb), *names]

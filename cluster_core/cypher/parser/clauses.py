@@ -235,6 +235,19 @@ class DropIndex(Placed):
 
 
 @dataclass(slots=True)
+class Administration(Placed):
+    """A command that changes users, roles, privileges or databases."""
+
+    name: str
+    """Such as ``CREATE USER``."""
+    arguments: dict[str, Expression]
+
+
+@dataclass(slots=True)
 class Statement:
-    body: Query | CreateIndex | DropIndex
+    body: Query | CreateIndex | DropIndex | Administration
     mode: Literal["run", "explain", "profile"]
+    use: str | None = None
+    """The database in a leading ``USE``, in lower case."""
+    inner_use: str | None = None
+    """That in any later one."""

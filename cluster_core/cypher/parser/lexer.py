@@ -6,6 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.redaction import password_offset
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.errors import TooLarge
 
@@ -65,6 +66,8 @@ def tokens_of(text: str, tokens_max: int = TOKENS_MAX) -> list[Token]:
             tokens.append(Token(typed, typed, False, start, position))
         elif kind == "end":
             return [*tokens, Token(END, "", False, start, position)]
+        elif kind == "other":
+            raise _stray(text, start)
         else:
             if kind == "number" and typed[:2] in ("0x", "0X"):  # 0x1e-1 has no exponent
                 typed = re.split("[-+]", typed)[0]
@@ -83,9 +86,7 @@ def _meaning(kind: str, typed: str, start: int) -> tuple[str, str]:
             return STRING, _unescaped(typed[1:-1], start)
         case "quoted":
             return QUOTED, _unquoted(typed)
-        case "parameter":
-            return PARAMETER, _unquoted(typed[1:])
-    raise _stray(typed, start)
+    return PARAMETER, _unquoted(typed[1:])
 
 
 def _unquoted(name: str) -> str:
@@ -110,8 +111,9 @@ def _escaped(found: re.Match[str]) -> str:
     return _ESCAPED.get(code, found[0])  # keeps '\d' for regular expressions
 
 
-def _stray(character: str, start: int) -> CypherError:
-    if character in _UNCLOSED:
+def _stray(text: str, start: int) -> CypherError:
+    if (character := text[start]) in _UNCLOSED:
         return syntax_error("UnexpectedSyntax", f"this {_UNCLOSED[character]} is not closed", start)
     reason = "UnexpectedSyntax" if character.isascii() else "InvalidUnicodeCharacter"
-    return syntax_error(reason, f"unexpected character {character!r}", start)
+    shown = f" {character!r}" if password_offset(text) is None else ""
+    return syntax_error(reason, f"unexpected character{shown}", start)

@@ -12,7 +12,7 @@ from typing import Final, Literal
 
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import clauses as tree
-from cluster_core.cypher.parser.administration import refuse_administration
+from cluster_core.cypher.parser.administration import administration_command, shown_administration
 from cluster_core.cypher.parser.clauses import Change, Clause, Query, Statement
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import (
@@ -26,7 +26,7 @@ from cluster_core.cypher.parser.expressions import (
     Subscript,
     Variable,
 )
-from cluster_core.cypher.parser.lexer import END, PARAMETER, STRING, TOKENS_MAX
+from cluster_core.cypher.parser.lexer import END, STRING, TOKENS_MAX
 from cluster_core.cypher.parser.preamble import preamble, use_clause
 from cluster_core.cypher.parser.schema_parser import schema_command, shown, shown_schema
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING, TokenStream
@@ -45,16 +45,27 @@ def parse(text: str, tokens_max: int = TOKENS_MAX) -> Statement:
 
 
 class _Parser(ExpressionParser):
+    _use: str | None = None
+    _inner_use: str | None = None
+
     def statement(self) -> Statement:
         mode = preamble(self)
-        use_clause(self)
-        refuse_administration(self)
-        body = schema_command(self) or self.query()
+        self._use = use_clause(self)
+        body = administration_command(self) or schema_command(self) or self.query()
         if self.accept(";") and self.key != END:
             raise self.refusal("send one statement at a time")
         if self.key != END:
             raise self.unexpected("a clause or the end")
-        return Statement(body, mode)
+        return Statement(body, mode, self._use, self._inner_use)
+
+    def _inner_use_clause(self) -> None:
+        start = self.token.start
+        if (name := use_clause(self)) is not None:
+            if name != (self._use or self._inner_use or name):
+                raise syntax_error(
+                    "UnsupportedFeature", "a statement can use only one database", start
+                )
+            self._inner_use = name
 
     def query(self) -> Query:
         start = self.token.start
@@ -70,12 +81,12 @@ class _Parser(ExpressionParser):
 
     def _clauses(self) -> list[Clause]:
         clauses: list[Clause] = []
-        use_clause(self)
+        self._inner_use_clause()
         while read := _CLAUSES.get(self.key):
             start = self.token.start
             clauses.append(self.placed(read(self), start))
             if len(clauses) == 1 and isinstance(clauses[0], tree.Projection):
-                use_clause(self)  # it may follow the importing WITH of a subquery
+                self._inner_use_clause()  # it may follow the importing WITH of a subquery
         if not clauses:
             raise self.unexpected("a clause, such as MATCH, CREATE or RETURN")
         return clauses
@@ -256,7 +267,7 @@ class _Parser(ExpressionParser):
 
     def _show(self) -> Clause:
         self.take()
-        if listing := shown_schema(self) or _shown_routines(self) or _shown_deployment(self):
+        if listing := shown_schema(self) or _shown_routines(self) or shown_administration(self):
             return self._command(*listing)
         subject = shown(self)
         has_ids = subject in ("transactions", "settings") and self.key not in (
@@ -379,7 +390,7 @@ def _shown_routines(parser: TokenStream) -> tuple[str, list[Expression]] | None:
     start = parser.position
     is_built_in = next((it for words, it in _ORIGINS.items() if parser.accept(*words)), None)
     if parser.accept("FUNCTION") or parser.accept("FUNCTIONS"):
-        _executable_by(parser)  # every key may call every function
+        _executable_by(parser)  # everyone may call every function
         return "functions", [Constant(is_built_in)]
     if is_built_in is not None:
         raise parser.unexpected("`FUNCTIONS`")
@@ -389,29 +400,13 @@ def _shown_routines(parser: TokenStream) -> tuple[str, list[Expression]] | None:
     return None
 
 
-def _shown_deployment(parser: ExpressionParser) -> tuple[str, list[Expression]] | None:
-    """As :func:`_shown_routines`, for ``CURRENT USER`` and ``[DEFAULT | HOME] DATABASE[S]``."""
-    if parser.accept("CURRENT", "USER"):
-        return "user", []
-    if parser.accept("DEFAULT", "DATABASE") or parser.accept("HOME", "DATABASE"):
-        return "default database", []
-    if not (parser.accept("DATABASE") or parser.accept("DATABASES")):
-        return None
-    if parser.key in (END, ";", "YIELD", "WHERE"):
-        return "databases", []
-    if parser.key == PARAMETER:
-        return "databases", [parser.expression()]
-    parts = parser.separated(lambda: parser.name("the name of a database"), ".")
-    return "databases", [Constant(".".join(parts))]
-
-
 def _executable_by(parser: TokenStream) -> list[Expression]:
     """Return no argument without this filter, and null for the current user."""
     if not parser.accept("EXECUTABLE"):
         return []
     if parser.accept("BY", "CURRENT", "USER") or not parser.accept("BY"):
         return [Constant(None)]
-    return [Constant(parser.name("the name of an API key"))]
+    return [Constant(parser.name("the name of a user or an API key"))]
 
 
 _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias
 
-from cluster_core.common.activity import DATABASE
+from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser.lexer import NUMBER
 from cluster_core.cypher.parser.token_stream import TokenStream
@@ -58,14 +58,17 @@ def _option(parser: TokenStream, options: dict[str, str]) -> None:
     parser.take()
 
 
-def use_clause(parser: TokenStream) -> None:
-    """Parse ``USE`` if it comes next. It must name the cluster's one database."""
+def use_clause(parser: TokenStream) -> str | None:
+    """Parse ``USE`` if it comes next, and return the name of its database in lower case."""
     if not parser.accept("USE"):
-        return
+        return None
     if parser.key == "GRAPH" and parser.tokens[parser.position + 1].is_name:
         parser.take()
     start = parser.token.start
     name = ".".join(parser.separated(lambda: parser.name("the name of a database"), "."))
-    if name.lower() != DATABASE:
-        message = f"a cluster has one graph, so USE can name only the database `{DATABASE}`"
+    if name.lower() not in (DATABASE, SYSTEM_DATABASE):
+        message = (
+            f"a cluster has one graph, so USE can name only the database `{DATABASE}` or `system`"
+        )
         raise syntax_error("UnsupportedFeature", message, start)
+    return name.lower()

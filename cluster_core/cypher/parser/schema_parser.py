@@ -66,7 +66,8 @@ def shown(parser: ExpressionParser) -> str:
     parser.accept("ALL")
     if parser.key not in _SHOWN:
         raise parser.unexpected(
-            "INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS, SETTINGS, DATABASES or TRANSACTIONS"
+            "INDEXES, CONSTRAINTS, PROCEDURES, FUNCTIONS, SETTINGS, DATABASES, TRANSACTIONS, "
+            "USERS, ROLES or PRIVILEGES"
         )
     return _SHOWN[parser.take().key]
 
@@ -97,7 +98,7 @@ def shown_schema(parser: ExpressionParser) -> tuple[str, list[Expression]] | Non
 
 def _drop(parser: ExpressionParser) -> DropIndex:
     if parser.key not in ("INDEX", "CONSTRAINT"):
-        raise parser.unexpected("`INDEX` or `CONSTRAINT`")
+        raise parser.unexpected("`INDEX`, `CONSTRAINT`, `USER` or `ROLE`")
     is_constraint = parser.take().key == "CONSTRAINT"
     return DropIndex(_name(parser), is_constraint, parser.accept("IF", "EXISTS"))
 

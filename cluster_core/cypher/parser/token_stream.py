@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
+from cluster_core.common.redaction import password_offset
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.cypher.parser.expressions import Placed, Variable
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of
@@ -39,6 +40,8 @@ class TokenStream:
         self.keys = [token.key for token in self.tokens]
         self.position = 0
         self.depth = 0
+        self.is_secret = False
+        """True in a command on a user, where any misplaced token may be a password."""
         self.variables: set[str] = set()
         """The names of the variables so far, of any scope."""
         self.closing = _closing(self.keys)
@@ -114,6 +117,8 @@ class TokenStream:
 
     def unexpected(self, wanted: str) -> CypherError:
         token = self.token
+        if self.is_secret or password_offset(self.text[: token.end]) is not None:
+            return self.refusal(f"expected {wanted}")
         found = "the end" if token.key == END else f"`{self.text[token.start : token.end][:40]}`"
         advice = advice_at(self.keys, self.position)
         return self.refusal(f"expected {wanted}, but found {found}{advice}")

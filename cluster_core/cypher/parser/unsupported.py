@@ -51,7 +51,7 @@ _NAMES: Final = {
     "gds.": "the Graph Data Science library is not available; SHOW PROCEDURES lists algo.*",
     "genai.": "compute embeddings in the application, and pass them as parameters",
     "graph.": "a cluster has one graph, and no composite databases",
-    "dbms.security.": "there are no users or roles to manage: access is controlled by API keys",
+    "dbms.security.": "write a command, such as CREATE USER, ALTER USER or SHOW USERS",
     "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.procedures import database, indexes, listings
+from cluster_core.cypher.procedures import administration, indexes, listings
 from cluster_core.cypher.procedures.indexes import name_of
 from cluster_core.cypher.procedures.registry import PROCEDURES, register, unregister
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Procedure, Records
@@ -25,5 +25,5 @@ __all__ = [
     "unregister",
 ]
 
-SHOWN: Final = database.SHOWN | indexes.SHOWN | listings.SHOWN
+SHOWN: Final = administration.SHOWN | indexes.SHOWN | listings.SHOWN
 """The ``SHOW`` commands by their subject."""

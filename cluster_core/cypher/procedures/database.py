@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import aclosing
-from functools import partial
 from typing import Final
 
-from cluster_core.common.activity import DATABASE
-from cluster_core.common.deadlines import in_ms
 from cluster_core.common.deployment import COMPATIBLE_VERSION
-from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.arguments import present
-from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
+from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Of, Search, Store
-from cluster_core.cypher.values import Datum, Kind
+from cluster_core.cypher.values import Kind
 
-__all__ = ["SHOWN", "TABLE", "property_keys", "roles_of"]
+__all__ = ["TABLE", "property_keys"]
 
 _KEYS_SAMPLED: Final = 200
 _LABELS_SAMPLED: Final = 200
@@ -56,54 +51,8 @@ async def _ping(store: Store) -> Records:
 
 
 async def _info(store: Store) -> Records:
-    return [[store.deployment().cluster_id, DATABASE, None]]
-
-
-async def roles_of(call: Invocation, name: str | None) -> list[str]:
-    """Return the roles of the API keys with this name, or the role of the client's key."""
-    client = call.store.client()
-    if client.is_admin and name is None:
-        return ["admin"]
-    if not client.is_admin and name not in (None, client.username):
-        raise argument_error("only an admin may ask about another API key")
-    keys = await call.store.deployment().api_keys(in_ms(call.limits.timeout_ms))
-    return sorted(
-        {it.role for it in keys if it.name == name or (not name and it.id == client.key_id)}
-    )
-
-
-async def _current_user(call: Invocation) -> Records:
-    return [[call.store.client().username, await roles_of(call, None), []]]
-
-
-async def _shown_user(call: Invocation) -> Records:
-    return [[call.store.client().username, await roles_of(call, None), False, False, None]]
-
-
-async def _databases(columns: Mapping[str, Kind], store: Store, name: Datum = DATABASE) -> Records:
-    """Return one row, for this server. Columns that have no counterpart here are null."""
-    if present(name, "name").lower() != DATABASE:
-        return []
     deployment = store.deployment()
-    is_writable = deployment.is_writable()
-    known: dict[str, Datum] = {
-        "name": DATABASE,
-        "type": "standard",
-        "aliases": [],
-        "access": "read-write" if is_writable else "read-only",
-        "databaseID": deployment.cluster_id,
-        "address": deployment.bolt_address(),
-        "role": "primary",
-        "writer": is_writable,
-        "requestedStatus": "online",
-        "currentStatus": "online",
-        "statusMessage": "",
-        "default": True,
-        "home": True,
-        "constituents": [],
-        "options": {},
-    }
-    return [[known.get(column) for column in columns]]
+    return [[deployment.cluster_id, deployment.database, None]]
 
 
 async def _check_setting(store: Store, name: str | None, value: str | None) -> Records:
@@ -132,13 +81,14 @@ TABLE: Final = (
         _property_keys,
         "Lists the property keys, from a sample of each label and type.",
     ),
-    Procedure("db.ping", {}, {"success": Kind.BOOLEAN}, _ping, "Returns true."),
+    Procedure("db.ping", {}, {"success": Kind.BOOLEAN}, _ping, "Returns true.", privilege=None),
     Procedure(
         "dbms.components",
         {},
         {"name": _TEXT, "versions": Kind.LIST, "edition": _TEXT},
         _components,
         "Returns the Neo4j version whose Cypher dialect is supported.",
+        privilege=None,
     ),
     Procedure(
         "db.info",
@@ -146,13 +96,7 @@ TABLE: Final = (
         dict.fromkeys(("id", "name", "creationDate"), _TEXT),
         _info,
         "Returns the id of the cluster and the name of its database.",
-    ),
-    built_in(
-        "dbms.showCurrentUser",
-        {},
-        {"username": _TEXT, "roles": Kind.LIST, "flags": Kind.LIST},
-        _current_user,
-        "Returns the name and the role of the client's API key.",
+        privilege="access",
     ),
     Procedure(
         "dbms.checkConfigValue",
@@ -160,58 +104,7 @@ TABLE: Final = (
         {"valid": Kind.BOOLEAN, "message": _TEXT},
         _check_setting,
         "Tests whether this server would accept a value for a setting.",
+        privilege=None,
         admin=True,
     ),
 )
-
-_DATABASE_BRIEF: Final = {
-    **dict.fromkeys(("name", "type"), _TEXT),
-    "aliases": Kind.LIST,
-    **dict.fromkeys(("access", "address", "role"), _TEXT),
-    "writer": Kind.BOOLEAN,
-    **dict.fromkeys(("requestedStatus", "currentStatus", "statusMessage"), _TEXT),
-    **dict.fromkeys(("default", "home"), Kind.BOOLEAN),
-    "constituents": Kind.LIST,
-}
-_DATABASE: Final = {
-    **_DATABASE_BRIEF,
-    **dict.fromkeys(("databaseID", "serverID", "store"), _TEXT),
-    **dict.fromkeys(("currentPrimariesCount", "currentSecondariesCount"), Kind.INTEGER),
-    **dict.fromkeys(("requestedPrimariesCount", "requestedSecondariesCount"), Kind.INTEGER),
-    **dict.fromkeys(("creationTime", "lastStartTime", "lastStopTime"), Kind.DATETIME),
-    **dict.fromkeys(("lastCommittedTxn", "replicationLag"), Kind.INTEGER),
-    "options": Kind.MAP,
-}
-_DEFAULT_DATABASE: Final = {
-    name: kind for name, kind in _DATABASE.items() if name not in ("default", "home")
-}
-
-SHOWN: Final = {
-    "databases": Procedure(
-        "SHOW DATABASES",
-        {"name": _TEXT},
-        _DATABASE,
-        partial(_databases, _DATABASE),
-        optional=1,
-        brief=[*_DATABASE_BRIEF],
-    ),
-    "default database": Procedure(
-        "SHOW DEFAULT DATABASE",
-        {},
-        _DEFAULT_DATABASE,
-        partial(_databases, _DEFAULT_DATABASE),
-        brief=[name for name in _DATABASE_BRIEF if name in _DEFAULT_DATABASE],
-    ),
-    "user": built_in(
-        "SHOW CURRENT USER",
-        {},
-        {
-            "user": _TEXT,
-            "roles": Kind.LIST,
-            **dict.fromkeys(("passwordChangeRequired", "suspended"), Kind.BOOLEAN),
-            "home": _TEXT,
-        },
-        _shown_user,
-        "",
-    ),
-}

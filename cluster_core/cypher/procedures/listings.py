@@ -9,10 +9,8 @@ from cluster_core.common.deployment import Setting
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate, Signature
 from cluster_core.cypher.functions.descriptions import described
 from cluster_core.cypher.procedures.arguments import strings
-from cluster_core.cypher.procedures.database import roles_of
 from cluster_core.cypher.procedures.registry import PROCEDURES
 from cluster_core.cypher.procedures.signatures import (
-    Invocation,
     Procedure,
     Records,
     type_text,
@@ -22,7 +20,6 @@ from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["SHOWN"]
 
-_ROLES: Final = ("reader", "writer", "admin")
 _S, _B, _L = Kind.STRING, Kind.BOOLEAN, Kind.LIST
 _EXECUTION: Final = {
     "rolesExecution": _L,
@@ -74,33 +71,53 @@ def _fields(kinds: Mapping[str, Kind], defaults: Mapping[str, str]) -> list[dict
     ]
 
 
-def _roles(procedure: Procedure) -> list[str]:
-    return list(_ROLES[2 if procedure.admin else int(procedure.writes) :])
+async def _executors(store: Store, *user: str | None) -> dict[str, set[str]]:
+    """Return the privileges on this database of each role that the client may know, or of ``user``.
+
+    None stands for the client itself.
+    """
+    executors: dict[str, set[str]] = {}
+    for row in await store.listing(
+        "executors", (store.deployment().database, *user)
+    ):  # keys may share a name
+        executors.setdefault(row["name"], set()).update(row["privileges"])
+    return executors
 
 
-def _procedure(it: Procedure) -> list[Datum]:
-    mode = "WRITE" if it.writes else "DBMS" if it.name.startswith("dbms.") else "READ"
+def _mode(procedure: Procedure) -> str:
+    if procedure.writes:
+        return "WRITE" if "write" in procedure.privileges else "SCHEMA"
+    return "DBMS" if procedure.name.startswith("dbms.") else "READ"
+
+
+def _procedure(it: Procedure, roles: Mapping[str, set[str]]) -> list[Datum]:
+    needed = it.privileges
     return [
-        *(it.name, it.description, mode, False, it.signature),
+        *(it.name, it.description, _mode(it), "access" not in needed, it.signature),
         *(_fields(it.takes, it.default_texts), _fields(it.gives, {}), it.admin),
-        *(_roles(it), [], False, None, {"deprecated": False}),
+        [role for role, held in roles.items() if needed <= held],
+        *([], False, None, {"deprecated": False}),
     ]
 
 
-async def _procedures(call: Invocation, *user: str | None) -> Records:
-    """With ``user``, list only those that the keys of this name, or the client's key, may call."""
-    roles = set(await roles_of(call, *user) if user else _ROLES)
-    return (_procedure(it) for _, it in sorted(PROCEDURES.items()) if roles & {*_roles(it)})
+async def _procedures(store: Store, *user: str | None) -> Records:
+    """With ``user``, list only those that the user or the API keys of this name may call."""
+    procedures = [procedure for _, procedure in sorted(PROCEDURES.items())]
+    if user:
+        held = set[str]().union(*(await _executors(store, *user)).values())
+        procedures = [procedure for procedure in procedures if procedure.privileges <= held]
+    roles = await _executors(store)
+    return (_procedure(procedure, roles) for procedure in procedures)
 
 
-def _function(it: Signature) -> list[Datum]:
+def _function(it: Signature, roles: list[str]) -> list[Datum]:
     names = it.argument_names or [f"input{number or ''}" for number in range(len(it.takes))]
     takes, gives = dict(zip(names, it.takes, strict=True)), type_text(it.gives)
     listed = ", ".join(f"{name} :: {type_text(kind)}" for name, kind in takes.items())
     return [
         *(it.name, *described(it), f"{it.name}({listed}) :: {gives}", _is_built_in(it)),
         *(_fields(takes, {}), gives, isinstance(it, Aggregate)),
-        *(list(_ROLES), [], False, None),
+        *(roles, [], False, None),
     ]
 
 
@@ -111,7 +128,8 @@ def _is_built_in(function: Signature) -> bool:
 
 async def _functions(store: Store, is_built_in: bool | None) -> Records:
     functions = (it for _, it in sorted((FUNCTIONS | AGGREGATES).items()))
-    return (_function(it) for it in functions if is_built_in in (None, _is_built_in(it)))
+    roles = [role for role, held in (await _executors(store)).items() if "access" in held]
+    return (_function(it, roles) for it in functions if is_built_in in (None, _is_built_in(it)))
 
 
 def _setting(it: Setting) -> list[Datum]:
@@ -135,7 +153,7 @@ SHOWN: Final = {
         _PROCEDURE,
         _procedures,
         optional=1,
-        takes_invocation=True,
+        privilege=None,
         brief=[*_PROCEDURE][:5],  # Neo4j's columns, and the signature that earlier releases gave
     ),
     "functions": Procedure(
@@ -143,9 +161,16 @@ SHOWN: Final = {
         {"isBuiltIn": _B},
         _FUNCTION,
         _functions,
+        privilege=None,
         brief=["name", "category", "description", "aggregating"],  # the last as in earlier releases
     ),
     "settings": Procedure(
-        "SHOW SETTINGS", {"names": _S | _L}, _SETTING, _settings, optional=1, brief=[*_SETTING][:5]
+        "SHOW SETTINGS",
+        {"names": _S | _L},
+        _SETTING,
+        _settings,
+        optional=1,
+        privilege=None,
+        brief=[*_SETTING][:5],
     ),
 }

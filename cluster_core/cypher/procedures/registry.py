@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.procedures import database, indexes, schema, search
+from cluster_core.cypher.procedures import administration, database, indexes, schema, search
 from cluster_core.cypher.procedures.algo import procedures as algo
 from cluster_core.cypher.procedures.apoc import create, merge, meta, paths, periodic, refactor
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
@@ -16,7 +16,7 @@ __all__ = ["PROCEDURES", "register", "unregister"]
 PROCEDURES: Final[dict[str, Procedure]] = {
     procedure.name: procedure
     for subject in (
-        *(database, indexes, schema, search),
+        *(administration, database, indexes, schema, search),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
         algo,
     )

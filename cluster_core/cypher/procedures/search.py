@@ -109,7 +109,7 @@ TABLE: Final = (
         _create_node_index,
         "Creates a vector index on nodes, like CREATE VECTOR INDEX.",
         writes=True,
-        admin=True,
+        privilege="index",
     ),
     Procedure(
         "db.index.fulltext.listAvailableAnalyzers",

@@ -11,6 +11,7 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.functions import FunctionContext
+from cluster_core.cypher.requirements import ADMIN
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind
@@ -105,7 +106,7 @@ class Procedure:
     """
     description: str = ""
     writes: bool = False
-    """A statement that calls it is a write, and needs a writer's key."""
+    """A statement that calls it is a write, and needs that privilege."""
     optional: int = 0
     """The number of trailing arguments that may be omitted."""
     _: KW_ONLY
@@ -121,10 +122,22 @@ class Procedure:
     """It returns elements that are not stored, so its statement must not use the graph."""
     scans_graph: bool = False
     """It may read the whole graph, so its statement waits for the column cache."""
+    privilege: str | None = "read"
+    """What it needs on its database. With None it uses no graph, and works on ``system``."""
     admin: bool = False
     """Only an admin may call it."""
     brief: Sequence[str] = ()
     """For a ``SHOW`` command, its columns without ``YIELD``. The default is all."""
+
+    @property
+    def privileges(self) -> set[str]:
+        """All that a caller needs. A change of the schema is no write to the graph."""
+        privileges = {ADMIN} if self.admin else set()
+        if self.privilege is not None:
+            privileges |= {"access", self.privilege}
+        if self.writes and self.privilege not in ("index", "constraint"):
+            privileges |= {"access", "write"}
+        return privileges
 
     @property
     def accepted(self) -> list[Kind]:

@@ -203,7 +203,7 @@ async def test_drivers_are_told_to_retry_only_what_is_certainly_not_committed(
         ((RUN, "CREATE", {}, {"mode": "r"}), "Statement.AccessMode"),
         ((BEGIN, {"db": "other"}), "Database.DatabaseNotFound"),
         ((ROUTE, {}, [], {"db": "other"}), "Database.DatabaseNotFound"),
-        ((BEGIN, {"db": "system"}), "Database.DatabaseNotFound"),
+        ((RUN, "RETURN", {}, {"db": "system"}), "Statement.SemanticError"),
         ((BEGIN, {"imp_user": "admin"}), "Security.Forbidden"),
         ((BEGIN, {"bookmarks": ["FB:kcwQ"]}), "Transaction.InvalidBookmark"),
         (run("RETURN", a=Structure(ord("X"), (1, 1.0, 2.0))), "Statement.ArgumentError"),

@@ -263,7 +263,7 @@ async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
         ("algo.wcc(gds.util.asNode(1))", "yield the nodes themselves"),
         ("algo.wcc(graph.names())", "a cluster has one graph"),
         ("genai.vector.encodeBatch([], 'p', {})", "compute embeddings in the application"),
-        ("dbms.security.createUser('a', 'b')", "controlled by API keys"),
+        ("dbms.security.createUser('a', 'b')", "CREATE USER"),
     ],
 )
 async def test_a_mistake_is_explained(node, call, message):

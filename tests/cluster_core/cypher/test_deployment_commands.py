@@ -23,13 +23,14 @@ async def server():
         await server.stop()
 
 
-async def test_the_one_database_is_listed(server):
+async def test_the_databases_are_listed(server):
     columns = "YIELD name, address, access, writer, currentStatus"
-    for subject in "DATABASES", "DATABASE Neo4j", "DEFAULT DATABASE", "HOME DATABASE":
+    for subject in "DATABASE Neo4j", "DEFAULT DATABASE", "HOME DATABASE":
         rows = await rows_of(server, f"SHOW {subject} {columns}")
         assert rows == [["neo4j", "node1:2", "read-write", True, "online"]]
     assert await rows_of(server, "SHOW DATABASE neo4j.other") == []
-    assert await rows_of(server, "SHOW DATABASES WHERE NOT default") == []
+    listed = await rows_of(server, "SHOW DATABASES YIELD name, type, default")
+    assert listed == [["neo4j", "standard", True], ["system", "system", False]]
     named = await server.execute_cypher("SHOW DATABASE $name", {"name": "neo4j"})
     assert (len(named.rows), named.columns[-3:]) == (1, ["default", "home", "constituents"])
 

@@ -13,7 +13,9 @@ from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT, blocks_of
 
 
-@pytest.mark.parametrize("page", ["algorithms.md", "cypher.md", "procedures.md", "search.md"])
+@pytest.mark.parametrize(
+    "page", ["administration.md", "algorithms.md", "cypher.md", "procedures.md", "search.md"]
+)
 async def test_the_examples_return_the_documented_results(page: str) -> None:
     text = "".join(blocks_of(ROOT / "docs/use" / page, "cypher"))
     examples = re.findall(r"(.+?);\n((?://[^\n]*\n)*)", text, re.DOTALL)

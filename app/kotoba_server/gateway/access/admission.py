@@ -1,20 +1,21 @@
 """Request admission: authenticates, authorizes and rate-limits a request before its body is read.
 
 The result is kept in ``scope["state"]``: the ``identity``, the ``need``, the slot that a read holds
-(``reads``), and the privileges that its statements have ``used``.
+(``reads``), the privileges that its statements have ``used``, and whether the last one ``writes``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import AbstractContextManager, nullcontext
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Final
 
 from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.principals import Principal, Privilege
+from cluster_core.common.redaction import redacted
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import (
@@ -23,13 +24,17 @@ from kotoba_server.gateway.access.authentication import (
     identity_of,
 )
 from kotoba_server.gateway.access.rate_limits import RateLimits, TokenBucket
-from kotoba_server.gateway.access.roles import STATEMENTS, Need, RouteTable, authorize
+from kotoba_server.gateway.access.roles import Need, RouteTable, authorize
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Forbidden, RateLimited
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import Statement
 
 __all__ = ["Access", "database_of", "require_still", "used_by"]
 
 _UNAUDITED: Final = nullcontext()
+_AUDITED: Final = frozenset(("index", "constraint", "admin"))
 
 
 def database_of(scope: Scope) -> str:
@@ -105,21 +110,23 @@ class Access:
             self._limits.usage_of(identity).requests.take()
 
     def authorizing_statement(
-        self, scope: Scope, kind: Literal["read", "load", "write", "schema"]
+        self, scope: Scope, statement: Statement, database: str
     ) -> AbstractContextManager[None]:
-        """Check the role that a Cypher statement requires, and audit it if that is ``admin``.
+        """Check the privileges of a Cypher statement, and audit it if it administers anything.
 
         Raises Forbidden.
         """
-        need, database = STATEMENTS[kind], database_of(scope)
+        needs = statement.program.requirements
         try:
-            authorize(identity_of(scope), need, database)
+            needs.authorize(identity_of(scope), database)
         except Forbidden as error:
             self.audit.note_refusal(scope, error)
             raise
-        scope["state"]["need"] = need
-        used_by(scope).update((privilege, database) for privilege in need.privileges)
-        return self.audit.statement(scope) if need.role == "admin" else _UNAUDITED
+        scope["state"]["writes"] = statement.program.access != "read"
+        used_by(scope).update((name, database) for name in needs.privileges if name != "admin")
+        if needs.command:
+            return self.audit.statement(scope, redacted(statement.text))
+        return _UNAUDITED if _AUDITED.isdisjoint(needs.privileges) else self.audit.statement(scope)
 
     def leave(self, scope: Scope) -> None:
         """Release the read slot of a finished request or transaction."""

@@ -52,8 +52,8 @@ class Auditor:
         return send_and_note
 
     @contextmanager
-    def statement(self, scope: Scope) -> Iterator[None]:
-        """Record the outcome of a Cypher statement that requires an admin."""
+    def statement(self, scope: Scope, redacted: str = "") -> Iterator[None]:
+        """Record the outcome of a Cypher statement, and the text of an administration command."""
         identity = identity_of(scope)
         status = OutcomeUnknown.status
         try:
@@ -63,4 +63,4 @@ class Auditor:
             status = error.status
             raise
         finally:
-            self._log.administered(scope, status, identity.id)
+            self._log.administered(scope, status, identity.id, redacted)

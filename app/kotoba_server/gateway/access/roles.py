@@ -24,7 +24,6 @@ __all__ = [
     "ROLES",
     "ROUTES",
     "SIGNED_IN",
-    "STATEMENTS",
     "Need",
     "RouteTable",
     "authorize",
@@ -148,8 +147,6 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/keys"): ADMIN,
     ("DELETE", "/v1/keys/{id}"): ADMIN,
 }
-
-STATEMENTS: Final = {"read": READ, "load": WRITE, "write": WRITE, "schema": SCHEMA}
 
 ROLES: Final = {
     (method, re.sub(":[a-z]+}", "}", path)): need.role for (method, path), need in ROUTES.items()

@@ -234,6 +234,8 @@ def summary_json(result: CypherResult) -> bytes:
             "consistency": result.consistency,
         },
     }
+    if result.system_updates:
+        document["statistics"]["system_updates"] = result.system_updates
     if result.plan is not None:
         document["plan"] = orjson.Fragment(msgspec.json.encode(result.plan))
     if result.notifications:

@@ -134,6 +134,9 @@ class CypherStatistics(ResponseModel):
     indexes_removed: int
     constraints_added: int
     constraints_removed: int
+    system_updates: Annotated[
+        Omissible[int], Field(description="1 if an administration command changed anything.")
+    ] = None
     scanned: int
     elapsed_ms: float
     consistency: Annotated[

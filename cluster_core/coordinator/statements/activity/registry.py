@@ -27,6 +27,7 @@ from cluster_core.common.activity import (
 from cluster_core.common.cancellation import Timeout, Timers
 from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.ports import Clock
+from cluster_core.common.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.types import NodeId
 from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Terminated
@@ -141,7 +142,7 @@ class Activity:
                 self.id,
                 self.client.username,
                 *self._progress(),
-                _abridged(_without_url_secrets(statement.text), STATEMENT_CHARACTERS_MAX),
+                _abridged_statement(_without_url_secrets(statement.text)),
             )
         if self._statement is statement:
             self._statement, self.details = None, ""
@@ -214,8 +215,8 @@ class Activity:
             started_at=self._instant(self._began_s),
             elapsed_ms=self._ms_since(self._began_s),
             statement_id=f"query-{owner._statement_number}" if statement else None,
-            statement=_abridged(statement.text, STATEMENT_CHARACTERS_MAX) if statement else None,
-            parameters=_abridged_map(statement.parameters) if statement else {},
+            statement=_abridged_statement(statement.text) if statement else None,
+            parameters=_shown_parameters(statement) if statement else {},
             statement_started_at=self._instant(owner._statement_began_s) if statement else None,
             statement_elapsed_ms=self._ms_since(owner._statement_began_s) if statement else None,
             scanned=scanned,
@@ -249,6 +250,18 @@ def _abridged(text: str, most: int) -> str:
     return text[:most].encode(errors="replace").decode() + "…" * (len(text) > most)
 
 
+def _abridged_statement(text: str) -> str:
+    return _abridged(redacted(text[: STATEMENT_CHARACTERS_MAX + 1]), STATEMENT_CHARACTERS_MAX)
+
+
+def _shown_parameters(statement: Statement) -> dict[str, Any]:
+    shown = _abridged_map(statement.parameters)
+    is_secret = statement.program.requirements.command or password_offset(
+        statement.text[:STATEMENT_CHARACTERS_MAX]
+    )
+    return dict.fromkeys(shown, REDACTED) if is_secret else shown
+
+
 def _abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
     return {
         _abridged(name, VALUE_CHARACTERS_MAX): _abridged_value(value)
@@ -258,7 +271,7 @@ def _abridged_map(values: Mapping[str, Any]) -> dict[str, Any]:
 
 def _abridged_value(value: Any) -> Any:
     if isinstance(value, str):
-        return _abridged(value, VALUE_CHARACTERS_MAX)
+        return _abridged(redacted(value[: VALUE_CHARACTERS_MAX + 1]), VALUE_CHARACTERS_MAX)
     is_integer = type(value) in (bool, int) and value.bit_length() < 64
     return (
         value if value is None or is_integer or (type(value) is float and isfinite(value)) else "…"

@@ -142,6 +142,7 @@ async def result_of(
         access=statement.program.access,
         timestamp=store.snapshot_reader.timestamp or context.clock.latest,
         effects=effects,
+        system_updates=table.system_updates,
         bound=table.bound,
         plan=table.plan,
         explained_access=table.explained_access,

@@ -22,7 +22,7 @@ from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
-from cluster_core.common.deadlines import left_ms
+from cluster_core.common.deadlines import in_ms, left_ms
 from cluster_core.common.deployment import Deployment
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest, EntityId, id_of
@@ -399,6 +399,17 @@ class SnapshotStore:
 
     def deployment(self) -> Deployment:
         return self._context.deployment
+
+    async def administer(self, command: str, arguments: Mapping[str, Datum]) -> bool:
+        administration, deadline = self.deployment().administration, self.snapshot_reader.deadline
+        return await administration.execute(command, arguments, self.client(), deadline)
+
+    async def listing(self, subject: str, arguments: Sequence[Datum]) -> list[dict[str, Datum]]:
+        self._begin_unrepeatable()  # a replay has no client
+        deadline = min(self.snapshot_reader.deadline, in_ms(self._context.limits.timeout_ms))
+        return await self.deployment().administration.show(
+            subject, arguments, self.client(), deadline
+        )
 
     # Transaction commands.
 

@@ -65,6 +65,16 @@ class _Invocation:
             raise argument_error(f"{subject} cannot write, or read files")
         if program.access == "schema" or program.in_transactions:
             raise argument_error(f"{subject} cannot change the schema, or commit batches")
+        needs = program.requirements
+        if (
+            needs.use
+            or needs.inner_use
+            or not self._procedure.privileges.issuperset(needs.privileges)
+        ):
+            database = self.store.deployment().database
+            if needs.database_in(database) != database:
+                raise argument_error(f"{subject} cannot use another database")
+            needs.authorize(self.store.client().principal, database)
         return program
 
     async def run(
@@ -119,7 +129,7 @@ class ProcedureCall(Stage):
     async def _pages(self, invocation: _Invocation, arguments: list[Datum]) -> Pages:
         procedure = self.procedure
         if procedure.admin and not invocation.store.client().is_admin:
-            raise argument_error(f"{procedure.name}() needs an admin's key")
+            raise argument_error(f"{procedure.name}() needs the role admin")
         first = invocation if procedure.takes_invocation else invocation.store
         output = procedure.body(first, *arguments)
         if not isinstance(output, AsyncGenerator):

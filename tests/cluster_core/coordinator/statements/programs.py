@@ -11,6 +11,7 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import Access, CypherResult, Statement, Table
 from cluster_core.cypher.store import Search, Store
 from cluster_core.cypher.values import Datum
@@ -26,6 +27,7 @@ class _Function:
     access: Access
     in_transactions: bool
     reads_files: bool = False
+    requirements = Requirements()
 
     async def run(
         self,

@@ -1,0 +1,98 @@
+"""The table of administration commands, and their errors in Neo4j's form."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, Users
+from cluster_core.common.principals import Privilege
+from cluster_core.coordinator.administration.context import Request
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
+
+__all__ = ["execute"]
+
+_Change = Callable[..., Awaitable[bool]]
+_SCOPES: Final = {"all": ALL_DATABASES, "home": HOME_DATABASE}
+_FLAGS: Final = frozenset(
+    (
+        "or_replace",
+        "if_not_exists",
+        "if_exists",
+        "must_change_password",
+        "is_suspended",
+        "removes_home",
+    )
+)
+"""The arguments that keywords give. Any other may come from a parameter."""
+_LISTS: Final = frozenset(("roles", "users", "databases", "privileges"))
+_NAME_SHOWN_MAX: Final = 64
+
+
+class _Command(NamedTuple):
+    action: str
+    """Completes "Failed to …" in an error."""
+    change: _Change
+    """Takes the request and the arguments by name, and returns False if nothing changed."""
+
+
+def _of_user(method: _Change, request: Request, **arguments: Any) -> Awaitable[bool]:
+    return _of_role(method, request, client=request.client, **arguments)
+
+
+def _of_role(method: _Change, request: Request, **arguments: Any) -> Awaitable[bool]:
+    return method(request.catalog.users, deadline=request.deadline, **arguments)
+
+
+def _alter_user(request: Request, removes_home: bool, **arguments: Any) -> Awaitable[bool]:
+    if removes_home:
+        arguments.setdefault("home", None)
+    return _of_user(Users.alter_user, request, **arguments)
+
+
+def _of_privileges(
+    method: _Change,
+    request: Request,
+    privileges: Sequence[Privilege],
+    roles: Sequence[str],
+    databases: Sequence[str] = (),
+    scope: str | None = None,
+) -> Awaitable[bool]:
+    for name in databases:
+        if name in _SCOPES.values():  # a parameter must not widen a grant
+            raise InvalidRequest(f"'{name}' is not a valid database name")
+    databases = databases if scope is None else [_SCOPES[scope]]
+    return method(request.catalog.users, privileges, databases, roles, request.deadline)
+
+
+_COMMANDS: Final = {
+    "CREATE USER": _Command("create the specified user", partial(_of_user, Users.create_user)),
+    "ALTER USER": _Command("alter the specified user", _alter_user),
+    "ALTER CURRENT USER": _Command("alter your password", partial(_of_user, Users.change_password)),
+    "RENAME USER": _Command("rename the specified user", partial(_of_user, Users.rename_user)),
+    "DROP USER": _Command("delete the specified user", partial(_of_user, Users.drop_user)),
+    "CREATE ROLE": _Command("create the specified role", partial(_of_role, Users.create_role)),
+    "RENAME ROLE": _Command("rename the specified role", partial(_of_role, Users.rename_role)),
+    "DROP ROLE": _Command("delete the specified role", partial(_of_role, Users.drop_role)),
+    "GRANT ROLE": _Command("grant role", partial(_of_role, Users.grant_roles)),
+    "REVOKE ROLE": _Command("revoke role", partial(_of_role, Users.revoke_roles)),
+    "GRANT PRIVILEGE": _Command("grant privilege", partial(_of_privileges, Users.grant)),
+    "REVOKE PRIVILEGE": _Command("revoke privilege", partial(_of_privileges, Users.revoke)),
+}
+
+
+async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> bool:
+    """Execute the command ``name``, and return False if it changed nothing."""
+    for argument, value in arguments.items():
+        values = value if argument in _LISTS else [value]
+        if argument not in _FLAGS and any(type(item) is not str for item in values):
+            raise type_error(f"the parameters of {name} must be strings")
+    command = _COMMANDS[name]
+    try:
+        return await command.change(request, **arguments)
+    except (AlreadyExists, InvalidRequest, NotFound) as error:
+        subject = f" '{arguments['name'][:_NAME_SHOWN_MAX]}'" if "name" in arguments else ""
+        reason = error.detail.replace(subject, "") if subject else error.detail
+        raise argument_error(f"Failed to {command.action}{subject}: {reason}.") from None

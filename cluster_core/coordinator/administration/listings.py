@@ -1,0 +1,311 @@
+"""The table of listings: the rows of each ``SHOW``, by the names of Neo4j's columns.
+
+``cypher/procedures/administration.py`` declares the columns, and which listings need an admin.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
+from operator import attrgetter
+from typing import Any, Final, NamedTuple, TypeAlias, get_args
+
+from cluster_core.catalog.credentials import (
+    ADMIN,
+    BUILT_IN_ROLES,
+    Accounts,
+    ApiKey,
+    Credentials,
+    Role,
+)
+from cluster_core.catalog.principals import Principals, key_principal
+from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, PUBLIC, Grant, User, UserRole
+from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
+from cluster_core.common.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
+from cluster_core.coordinator.administration.context import Request
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.errors import Forbidden
+
+__all__ = ["LISTINGS", "Row"]
+
+Row: TypeAlias = dict[str, Any]
+
+
+# Users and roles.
+
+
+def _roles_of(user: User) -> list[str]:
+    return [*user.roles, PUBLIC]
+
+
+async def _credentials(request: Request) -> Credentials:
+    """Read the table at the leader, so that a listing shows every earlier command."""
+    return await request.catalog.credentials.read(request.deadline)
+
+
+def _sorted_users(accounts: Accounts) -> list[User]:
+    return sorted(accounts.users, key=attrgetter("name"))
+
+
+def _key_principals(credentials: Credentials) -> list[Principal]:
+    limited = credentials.accounts.limited_keys
+    return [
+        *map(key_principal, credentials.keys),
+        *(key_principal(it.key, it.databases) for it in limited),
+    ]
+
+
+async def _users(request: Request) -> list[Row]:
+    return [
+        {
+            "user": user.name,
+            "roles": _roles_of(user),
+            "passwordChangeRequired": user.must_change_password,
+            "suspended": user.is_suspended,
+            "home": user.home,
+        }
+        for user in _sorted_users((await _credentials(request)).accounts)
+    ]
+
+
+async def _own_principal(request: Request) -> Principal:
+    """A program that embeds the server may identify its client by a key's id alone."""
+    client = request.client
+    if client.principal is not UNRESTRICTED or client.is_admin:
+        return client.principal
+    keys = {key.id: key for key in _key_principals(await _credentials(request))}
+    return keys.get(client.key_id) or Principal(client.username, client.key_id)
+
+
+async def _current_user(request: Request) -> list[Row]:
+    principal = await _own_principal(request)
+    return [
+        {
+            "user": principal.name or request.client.username,
+            "roles": list(principal.roles),
+            "passwordChangeRequired": principal.must_change_password,
+            "suspended": False,
+            "home": principal.home,
+        }
+    ]
+
+
+async def _members(request: Request, only_populated: bool) -> list[Row]:
+    accounts = (await _credentials(request)).accounts
+    members: dict[str, list[str | None]] = {role: [] for role in sorted(accounts.roles_by_name())}
+    for user in _sorted_users(accounts):
+        for role in _roles_of(user):
+            members.setdefault(role, []).append(user.name)
+    return [
+        {"role": role, "member": member, "immutable": False}
+        for role, names in members.items()
+        for member in (names if names or only_populated else [None])
+    ]
+
+
+async def _roles(request: Request, only_populated: bool) -> list[Row]:
+    return list({row["role"]: row for row in await _members(request, only_populated)}.values())
+
+
+# Privileges.
+
+
+class _Form(NamedTuple):
+    """How Neo4j writes and lists a privilege."""
+
+    words: str
+    target: str
+    action: str
+    resource: str
+    segments: Sequence[str]
+
+
+_ELEMENTS: Final = ("NODE(*)", "RELATIONSHIP(*)")
+_FORMS: Final[dict[Privilege, _Form]] = {
+    "access": _Form("ACCESS", "DATABASE", "access", "database", ["database"]),
+    "read": _Form("MATCH {*}", "GRAPH", "match", "all_properties", _ELEMENTS),
+    "write": _Form("WRITE", "GRAPH", "write", "graph", _ELEMENTS),
+    "index": _Form("INDEX MANAGEMENT", "DATABASE", "index", "database", ["database"]),
+    "constraint": _Form(
+        "CONSTRAINT MANAGEMENT", "DATABASE", "constraint", "database", ["database"]
+    ),
+}
+
+
+class _Held(NamedTuple):
+    grant: Grant
+    role: str
+    user: str | None = None
+
+
+def _names(given: Iterable[Any]) -> set[str]:
+    """A parameter may be a name or a list of them."""
+    names = [name for item in given for name in (item if type(item) is list else [item])]
+    if any(type(name) is not str for name in names):
+        raise type_error("the name of a user or role must be a string")
+    return set(names)
+
+
+async def _held_by_roles(request: Request, names: list[Any] | None = None) -> list[_Held]:
+    wanted = None if names is None else _names(names)
+    roles = (await _credentials(request)).accounts.roles_by_name()
+    chosen = sorted(roles if wanted is None else wanted.intersection(roles))
+    return [_Held(grant, role) for role in chosen for grant in roles[role].grants]
+
+
+async def _held_by_users(request: Request, names: list[Any] | None = None) -> list[_Held]:
+    own = await _own_principal(request)
+    if names is None and not own.is_user:
+        return [
+            _Held(Grant(database, privilege), own.roles[0], own.name)
+            for database, held in sorted(own.privileges.items())
+            for privilege in sorted(held)
+        ]
+    wanted = {own.name} if names is None else _names(names)
+    if not request.client.is_admin and not (own.is_user and wanted <= {own.name}):
+        raise Forbidden("Permission denied: the privileges of another user require the role admin")
+    accounts = (await _credentials(request)).accounts
+    grants = {role.name: role.grants for role in accounts.roles_by_name().values()}
+    return [
+        _Held(grant, role, user.name)
+        for user in _sorted_users(accounts)
+        if user.name in wanted
+        for role in sorted(_roles_of(user))
+        for grant in grants.get(role, ())
+    ]
+
+
+_Holders: TypeAlias = Callable[..., Awaitable[list[_Held]]]
+
+
+async def _privileges(holders: _Holders, request: Request, *names: list[Any]) -> list[Row]:
+    return [
+        {
+            "access": "GRANTED",
+            "action": form.action,
+            "resource": form.resource,
+            "graph": "HOME" if grant.database == HOME_DATABASE else grant.database,
+            "segment": segment,
+            "role": role,
+            "immutable": False,
+            "user": user,
+        }
+        for grant, role, user in await holders(request, *names)
+        for form in [_FORMS[grant.privilege]]
+        for segment in form.segments
+    ]
+
+
+def _command(verb: str, held: _Held) -> str:
+    """The commands of a user have the parameter ``$role``, to give another role the same grants."""
+    form, database = _FORMS[held.grant.privilege], held.grant.database
+    scopes = {ALL_DATABASES: f"{form.target} *", HOME_DATABASE: f"HOME {form.target}"}
+    scope = scopes.get(database, f"{form.target} `{database}`")
+    role = f"`{held.role}`" if held.user is None else "$role"
+    if verb == "GRANT":
+        return f"GRANT {form.words} ON {scope} TO {role}"
+    return f"REVOKE GRANT {form.words} ON {scope} FROM {role}"
+
+
+async def _commands(holders: _Holders, request: Request, verb: str, *names: list[Any]) -> list[Row]:
+    commands = {_command(verb, held) for held in await holders(request, *names)}
+    return [{"command": command, "immutable": False} for command in sorted(commands)]
+
+
+# Who may call a procedure.
+
+
+def _executor(name: str, privileges: Iterable[str], *, is_admin: bool) -> Row:
+    return {"name": name, "privileges": {*privileges, *[ADMIN] * is_admin}}
+
+
+def _of_principal(principal: Principal, database: str) -> Row:
+    held = (privilege for privilege in PRIVILEGES if principal.may(privilege, database))
+    return _executor(principal.name, held, is_admin=principal.is_admin)
+
+
+def _of_role(role: UserRole, database: str) -> Row:
+    held = (grant.privilege for grant in role.grants if grant.database in (ALL_DATABASES, database))
+    return _executor(role.name, held, is_admin=role.name == ADMIN)
+
+
+async def _executors(request: Request, database: str, *user: str | None) -> list[Row]:
+    """List the privileges on ``database`` of each role, or those of a user or key.
+
+    The roles include those of API keys. Only an admin sees the custom ones.
+    """
+    client = request.client
+    if not user:
+        roles = request.catalog.credentials.principals(may_be_old=True).roles
+        keys = (key_principal(ApiKey("", role, role, b"", 0)) for role in get_args(Role))
+        rows = [_of_principal(key, database) for key in keys]
+        return rows + [
+            _of_role(role, database)
+            for role in roles.values()
+            if client.is_admin or role.name in BUILT_IN_ROLES
+        ]
+    if user[0] is None or (user[0] == client.username and not client.is_admin):
+        return [_of_principal(await _own_principal(request), database)]
+    if not client.is_admin:
+        raise argument_error("only an admin may ask about another user or API key")
+    credentials = await _credentials(request)
+    principals = [key for key in _key_principals(credentials) if key.name == user[0]]
+    if principal := Principals(credentials).of_user(user[0]):
+        principals.append(principal)
+    return [_of_principal(principal, database) for principal in principals]
+
+
+# Databases.
+
+
+def _database(request: Request, name: str) -> Row:
+    """Describe a database as this server sees it."""
+    catalog = request.catalog
+    is_writable = catalog.is_writable()
+    return {
+        "name": name,
+        "type": "system" if name == SYSTEM_DATABASE else "standard",
+        "aliases": [],
+        "access": "read-write" if is_writable else "read-only",
+        "databaseID": catalog.cluster_id,
+        "address": catalog.bolt_address(),
+        "role": "primary",
+        "writer": is_writable,
+        "requestedStatus": "online",
+        "currentStatus": "online",
+        "statusMessage": "",
+        "default": name == DATABASE,
+        "home": name == (request.client.principal.home or DATABASE),
+        "constituents": [],
+        "options": {},
+    }
+
+
+async def _databases(request: Request, *name: str | None) -> list[Row]:
+    """List the databases that the client may access. Everyone may access ``system``."""
+    if None in name:
+        raise type_error("the name of a database must be a string")
+    principal = request.client.principal
+    return [
+        _database(request, known)
+        for known in (DATABASE, SYSTEM_DATABASE)
+        if all(known == str(wanted).lower() for wanted in name)
+        if known == SYSTEM_DATABASE or principal.may("access", known)
+    ]
+
+
+LISTINGS: Final[dict[str, Callable[..., Awaitable[list[Row]]]]] = {
+    "users": _users,
+    "current user": _current_user,
+    "roles": _roles,
+    "roles with users": _members,
+    "role privileges": partial(_privileges, _held_by_roles),
+    "role privileges as commands": partial(_commands, _held_by_roles),
+    "user privileges": partial(_privileges, _held_by_users),
+    "user privileges as commands": partial(_commands, _held_by_users),
+    "executors": _executors,
+    "databases": _databases,
+    "default database": lambda request: _databases(request, DATABASE),
+    "home database": lambda request: _databases(request, request.client.principal.home or DATABASE),
+}
+"""Each takes the request, and the arguments that the parser gave."""

@@ -1,0 +1,28 @@
+"""The entry point of administration commands; implements ``common.deployment.Administration``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from cluster_core.common.activity import ClientInfo
+from cluster_core.coordinator.administration.commands import execute
+from cluster_core.coordinator.administration.context import Catalog, Request
+from cluster_core.coordinator.administration.listings import LISTINGS, Row
+
+__all__ = ["CatalogAdministration"]
+
+
+class CatalogAdministration:
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+
+    async def execute(
+        self, command: str, arguments: Mapping[str, Any], client: ClientInfo, deadline: float
+    ) -> bool:
+        return await execute(command, arguments, Request(self._catalog, client, deadline))
+
+    async def show(
+        self, subject: str, arguments: Sequence[Any], client: ClientInfo, deadline: float
+    ) -> list[Row]:
+        return await LISTINGS[subject](Request(self._catalog, client, deadline), *arguments)

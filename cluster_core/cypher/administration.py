@@ -1,0 +1,57 @@
+"""Administration commands as programs. The deployment executes them; this evaluates arguments.
+
+A command takes effect at once, like a schema command: it is one atomic change of the catalog, and
+no part of an enclosing transaction. Its program is not cached, because it may hold a password.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from cluster_core.common.activity import SYSTEM_DATABASE
+from cluster_core.cypher.functions import FunctionContext
+from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
+from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
+from cluster_core.cypher.statements import Access, PlanStep, Program, Table
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum
+
+__all__ = ["AdministrationProgram"]
+
+
+class AdministrationProgram:
+    """A prepared command. ``prepare`` compiles the query for its arguments."""
+
+    reads_files = in_transactions = is_autonomous = False
+
+    def __init__(
+        self, command: Administration, mode: str, prepare: Callable[[Query], Program]
+    ) -> None:
+        self._name, self._mode = command.name, mode
+        items = [Item(value, name, True) for name, value in command.arguments.items()]
+        self._arguments = prepare(
+            Query([[Projection(True, False, False, items, [], None, None, None)]])
+        )
+        self.access: Access = "read" if mode == "explain" else "schema"
+        is_own = command.name == OWN_PASSWORD
+        self.requirements = Requirements(() if is_own else (ADMIN,), command=command.name)
+
+    async def run(
+        self,
+        store: Store,
+        parameters: Mapping[str, Datum],
+        function_context: FunctionContext,
+        governor: ResourceGovernor,
+        *,
+        stream: bool = False,
+    ) -> Table:
+        step = self._name.title().replace(" ", "")
+        plan = None if self._mode == "run" else PlanStep(name=step)
+        if self._mode == "explain":
+            return Table(columns=[], rows=[], plan=plan, explained_access="schema")
+        self.requirements.authorize(store.client().principal, SYSTEM_DATABASE)
+        table = await self._arguments.run(store, parameters, function_context, governor)
+        arguments = dict(zip(table.columns, table.rows[0], strict=True))
+        is_changed = await store.administer(self._name, arguments)
+        return Table(columns=[], rows=[], plan=plan, system_updates=int(is_changed))

@@ -1,0 +1,116 @@
+"""Listings of users, roles, privileges and databases: Neo4j's columns, and who may see them.
+
+The rows come from the deployment (``coordinator/administration/``), by the same subjects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from cluster_core.cypher.procedures.signatures import Procedure, Records
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["SHOWN", "TABLE"]
+
+_S, _B, _L = Kind.STRING, Kind.BOOLEAN, Kind.LIST
+
+_USER: Final = {"user": _S, "roles": _L, "passwordChangeRequired": _B, "suspended": _B, "home": _S}
+_PRIVILEGE: Final = {
+    **dict.fromkeys(("access", "action", "resource", "graph", "segment", "role"), _S),
+    "immutable": _B,
+}
+_IMMUTABLE: Final = {"immutable": _B}
+_DATABASE: Final = {
+    **dict.fromkeys(("name", "type"), _S),
+    "aliases": _L,
+    **dict.fromkeys(("access", "address", "role"), _S),
+    "writer": _B,
+    **dict.fromkeys(("requestedStatus", "currentStatus", "statusMessage"), _S),
+    **dict.fromkeys(("default", "home"), _B),
+    "constituents": _L,
+}
+_ONE_DATABASE: Final = {
+    name: _DATABASE[name] for name in _DATABASE if name not in ("default", "home")
+}
+_DATABASE_DETAILS: Final = {
+    **dict.fromkeys(("databaseID", "serverID", "store"), _S),
+    **dict.fromkeys(("currentPrimariesCount", "currentSecondariesCount"), Kind.INTEGER),
+    **dict.fromkeys(("requestedPrimariesCount", "requestedSecondariesCount"), Kind.INTEGER),
+    **dict.fromkeys(("creationTime", "lastStartTime", "lastStopTime"), Kind.DATETIME),
+    **dict.fromkeys(("lastCommittedTxn", "replicationLag"), Kind.INTEGER),
+    "options": Kind.MAP,
+}
+
+
+def _listing(
+    subject: str,
+    takes: Mapping[str, Kind],
+    brief: Mapping[str, Kind],
+    details: Mapping[str, Kind] | None = None,
+    *,
+    admin: bool = False,
+) -> tuple[str, Procedure]:
+    """``details`` are the columns that only ``YIELD`` returns. Those that a row lacks are null."""
+    columns = {**brief, **(details or {})}
+
+    async def body(store: Store, *arguments: Datum) -> Records:
+        rows = await store.listing(subject, arguments)
+        return [[row.get(column) for column in columns] for row in rows]
+
+    return subject, Procedure(
+        f"SHOW {subject.upper()}",
+        takes,
+        columns,
+        body,
+        optional=len(takes),
+        privilege=None,
+        admin=admin,
+        brief=[*brief],
+    )
+
+
+_NAMES: Final = {"names": _L}
+_COMMANDS: Final = {"verb": _S, **_NAMES}
+
+SHOWN: Final = dict(
+    (
+        _listing("users", {}, _USER, admin=True),
+        _listing("current user", {}, _USER),
+        _listing("roles", {"populated": _B}, {"role": _S}, _IMMUTABLE, admin=True),
+        _listing(
+            "roles with users",
+            {"populated": _B},
+            {"role": _S, "member": _S},
+            _IMMUTABLE,
+            admin=True,
+        ),
+        _listing("role privileges", _NAMES, _PRIVILEGE, admin=True),
+        _listing("role privileges as commands", _COMMANDS, {"command": _S}, _IMMUTABLE, admin=True),
+        _listing("user privileges", _NAMES, _PRIVILEGE | {"user": _S}),
+        _listing("user privileges as commands", _COMMANDS, {"command": _S}, _IMMUTABLE),
+        _listing("databases", {"name": _S}, _DATABASE, _DATABASE_DETAILS),
+        _listing("default database", {}, _ONE_DATABASE, _DATABASE_DETAILS),
+        _listing("home database", {}, _ONE_DATABASE, _DATABASE_DETAILS),
+    )
+)
+
+
+async def _current_user(store: Store) -> Records:
+    return [
+        [row["user"], row["roles"], ["password_change_required"] * row["passwordChangeRequired"]]
+        for row in await store.listing("current user", ())
+    ]
+
+
+TABLE: Final = (
+    Procedure(
+        "dbms.showCurrentUser",
+        {},
+        {"username": _S, "roles": _L, "flags": _L},
+        _current_user,
+        "Returns the name and the roles of the client's user or API key.",
+        privilege=None,
+    ),
+)

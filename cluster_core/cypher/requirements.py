@@ -1,0 +1,87 @@
+"""Requirements of a statement: the database that it names, and the privileges that it needs.
+
+The privileges follow from the text, so a statement is authorized before it runs. One that needs
+none on a database, not even ``access``, uses no graph: only such a statement works on ``system``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final, Literal, NamedTuple
+
+from cluster_core.common.activity import SYSTEM_DATABASE
+from cluster_core.common.principals import PRIVILEGES, Principal, Privilege
+from cluster_core.cypher.errors import COMPILE_TIME, CypherError
+from cluster_core.errors import Forbidden, PasswordChangeRequired
+
+__all__ = ["ADMIN", "OWN_PASSWORD", "Requirements"]
+
+ADMIN: Final = "admin"
+"""Cluster administration. The other privileges are those of ``Principal.may``."""
+OWN_PASSWORD: Final = "ALTER CURRENT USER"
+
+_GRANTS: Final = {
+    "access": "ACCESS ON DATABASE",
+    "read": "MATCH {*} ON GRAPH",
+    "write": "WRITE ON GRAPH",
+    "index": "INDEX MANAGEMENT ON DATABASE",
+    "constraint": "CONSTRAINT MANAGEMENT ON DATABASE",
+}
+_KEY_ROLES: Final = {"access": "reader", "read": "reader", "write": "writer"}
+
+
+class Requirements(NamedTuple):
+    privileges: tuple[Privilege | Literal["admin"], ...] = ("access",)
+    """In the order in which they are checked, so that a lack of access is reported first."""
+    use: str | None = None
+    """The database in a leading ``USE``."""
+    inner_use: str | None = None
+    """The database in the ``USE`` of a subquery or a later branch. It selects nothing."""
+    command: str = ""
+    """The name of an administration command."""
+
+    @classmethod
+    def of(cls, privileges: Collection[str]) -> Requirements:
+        ordered = tuple(name for name in PRIVILEGES if name in privileges)
+        return cls((*ordered, ADMIN) if ADMIN in privileges else ordered)
+
+    @property
+    def uses_graph(self) -> bool:
+        return "access" in self.privileges
+
+    def database_in(self, session: str) -> str:
+        """Return the statement's database in a session on ``session``. Raises CypherError."""
+        database = self.use or session
+        if self.inner_use not in (None, database):
+            raise _semantic_error("a statement can use only one database: begin it with its USE")
+        if database == SYSTEM_DATABASE and self.uses_graph:
+            raise _semantic_error(
+                "Not a recognised system command or procedure. This Cypher command can only be "
+                "executed in a user database"
+            )
+        return database
+
+    def authorize(self, principal: Principal, database: str) -> None:
+        """Raise Forbidden unless ``principal`` may run the statement on ``database``."""
+        if principal.must_change_password and self.command != OWN_PASSWORD:
+            raise PasswordChangeRequired
+        for privilege in self.privileges:
+            if not (
+                principal.is_admin if privilege == ADMIN else principal.may(privilege, database)
+            ):
+                raise Forbidden(_refusal(principal, privilege, database))
+
+
+def _refusal(principal: Principal, privilege: str, database: str) -> str:
+    if privilege == ADMIN:
+        needed = "the role admin"
+    elif principal.is_user:
+        needed = f"{_GRANTS[privilege]} `{database}`"
+    else:
+        needed = f"the role {_KEY_ROLES.get(privilege, ADMIN)} for the database `{database}`"
+    holder = "user" if principal.is_user else "API key"
+    return f"Permission denied: this statement requires {needed}, which your {holder} lacks"
+
+
+def _semantic_error(message: str) -> CypherError:
+    return CypherError("SemanticError", "WrongDatabase", message, phase=COMPILE_TIME)
