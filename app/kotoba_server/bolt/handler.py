@@ -457,7 +457,7 @@ class BoltHandler:
         options = route.options or Options()
         self._apply_options(Options(db=options.db, imp_user=options.imp_user))
         return routing_table(
-            options.db and options.db.lower(),
+            options.db,  # a driver files the table under this name, and looks it up under its own
             await self._database.ready_bolt_addresses(),
             route.context.get("address"),
             self._driver,
