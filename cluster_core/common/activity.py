@@ -12,6 +12,7 @@ from cluster_core.common.principals import UNRESTRICTED, Principal
 
 __all__ = [
     "DATABASE",
+    "SYSTEM_DATABASE",
     "ClientInfo",
     "RunningTransaction",
     "RunningTransactions",
@@ -22,6 +23,8 @@ __all__ = [
 
 DATABASE: Final = "neo4j"
 """The name of the default database, which is that of Neo4j's drivers."""
+SYSTEM_DATABASE: Final = "system"
+"""The database for administration commands. It has no graph."""
 
 
 @dataclass(slots=True)
