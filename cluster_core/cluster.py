@@ -44,6 +44,7 @@ from cluster_core.facade.cypher import CypherApi
 from cluster_core.facade.data import DataApi
 from cluster_core.facade.databases import DatabaseApi
 from cluster_core.facade.indexes import IndexApi
+from cluster_core.facade.restore import RestoreApi
 from cluster_core.facade.search import SearchApi
 from cluster_core.facade.standby import StandbyApi
 from cluster_core.facade.status import StatusApi
@@ -63,6 +64,7 @@ class KotobaCluster(
     ApiKeyApi,
     TopologyApi,
     BackupApi,
+    RestoreApi,
     StandbyApi,
     StatusApi,
 ):

@@ -51,7 +51,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.raft import Role
-from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
@@ -318,6 +318,28 @@ class Databases:
 
     # At the meta leader.
 
+    async def leading(self) -> tuple[Replica, Evaluation]:
+        """As :meth:`MetaGroup.leading`, in a turn in which lookups reflect every proposal."""
+        return await self._placements.leading()
+
+    def draft_restoring(self, name: str, partition_count: int) -> tuple[DatabaseInfo, Draft]:
+        """Begin a command that creates a ``restoring`` database, in the turn of :meth:`leading`.
+
+        The caller adds the job that fills it, so that neither exists without the other.
+        """
+        replica, evaluation = self._meta.leading()
+        _require_writable(evaluation)
+        request = _Create(name, partition_count, "restoring", self._clock.now())
+        row = self._new_row(self._router.node_id, request, evaluation)
+        return row.info, self._draft_new(replica, row)
+
+    async def begin_drop(self, database: DatabaseId) -> None:
+        """Begin to drop a database, unless that has begun. The drop completes by itself."""
+        replica, evaluation = await self._placements.leading()
+        row = self._table.rows.get(database)
+        if row is not None and row.info.is_live:
+            await self._drops.begin(replica, evaluation, row)
+
     async def _serve_create(self, peer: NodeId, request: _Create) -> _Created:
         replica, evaluation = await self._placements.leading()
         known = self._table.named.get(request.name)
@@ -328,14 +350,17 @@ class Databases:
         except KotobaError:
             await confirm(replica)
             raise
+        draft = self._draft_new(replica, row)
+        await self._meta.propose(replica, draft)
+        return _Created(row.info, draft.index)
+
+    def _draft_new(self, replica: Replica, row: DatabaseRow) -> Draft:
         counters = replace(
             self._table.counters,
             next_id=row.info.id + 1,
             next_group=row.info.partitions.groups.stop,
         )
-        draft = self._placements.draft_row(replica, row.info.id, row, counters)
-        await self._meta.propose(replica, draft)
-        return _Created(row.info, draft.index)
+        return self._placements.draft_row(replica, row.info.id, row, counters)
 
     def _is_created_by(self, info: DatabaseInfo, peer: NodeId, request: _Create) -> bool:
         row = self._table.rows.get(info.id)

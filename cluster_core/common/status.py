@@ -234,6 +234,8 @@ class BackupJobStatus(msgspec.Struct, kw_only=True):
     """Set if the incremental backups did not match the checksum of the next full backup."""
     backups: list[BackupStatus]
     """Recent backups, newest first."""
+    databases: list[str] | None = None
+    """The chosen databases. Null means all, including those created later."""
 
     def unsaved_s(self, now_s: float) -> float:
         """``age_s``, or how long the job has been trying if it has saved nothing yet. ``now_s`` is
@@ -444,6 +446,13 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     """The restored API keys: id, name and role."""
     problem: str | None
     """The problem that blocks or blocked it."""
+    source_database: str | None = None
+    """In the restore of one database: its name in the backups."""
+    other_databases: list[str] = []
+    """In the restore of a cluster: the databases besides `neo4j`. They are loaded first, and the
+    counts of rows, nodes and edges include those that are done.
+    """
+    other_databases_done: int = 0
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

@@ -9,11 +9,11 @@ from cluster_core.catalog.databases import DatabaseInfo, not_found
 from cluster_core.common.deadlines import within
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.errors import OutcomeUnknown, RetryError, Unavailable
-from cluster_core.facade.backup import BackupApi
 from cluster_core.facade.base import FacadeBase
 from cluster_core.facade.data import DataApi
 from cluster_core.facade.indexes import IndexApi
 from cluster_core.facade.partitions import PartitionApi
+from cluster_core.facade.restore import RestoreApi
 from cluster_core.facade.search import SearchApi
 from cluster_core.facade.status import StatusApi
 from cluster_core.server.database import Database
@@ -24,7 +24,7 @@ __all__ = ["DatabaseApi", "DatabaseHandle"]
 LISTING_WAIT_S: Final = 1.0
 
 
-class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, BackupApi, StatusApi):
+class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, RestoreApi, StatusApi):
     """One database, with the methods that ``KotobaCluster`` has for ``neo4j``.
 
     Each call looks the name up in this server's catalog, and raises NotFound if it is not there.
@@ -35,6 +35,10 @@ class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, BackupApi, Stat
         self.lifecycle = lifecycle
         self.config = lifecycle.config
         self.name: Final = name
+
+    @property
+    def _name(self) -> str:
+        return self.name
 
     @property
     def _selected(self) -> DatabaseInfo:

@@ -71,6 +71,13 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         """The mode of a cluster that was restored to the graph of another time."""
         return Mode("open", self.turn + 1, (*self.gaps, gap), gap[1])
 
+    def filled(self, at: Timestamp) -> Mode:
+        """The mode of a database that opens at ``at`` with a graph that no client has seen in it.
+
+        It has no gap, which would refuse the sessions that clients bring from other databases.
+        """
+        return Mode("open", self.turn + 1, self.gaps, at)
+
     def closes(self, timestamp: Timestamp) -> bool:
         """True if a leader may close ``timestamp`` by its own clock.
 

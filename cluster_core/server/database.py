@@ -45,6 +45,7 @@ from cluster_core.coordinator.write.merges import Merges
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import NotFound
 from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.ingest.new_databases import NewDatabases
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
@@ -97,6 +98,7 @@ class Shared(Protocol):
     memory: MemoryBudget
     targets: Targets
     supervisor: Supervisor
+    new_databases: NewDatabases
     bus: EventBus
     events: EventReporter
     http_get: HttpGet | None
@@ -300,6 +302,8 @@ class Database:
             self.engine,
             self.clock,
             self.config,
+            name=self.name,
+            new_databases=self._server.new_databases,
             targets=self._server.targets,
             credentials=self._server.credentials,
             on_change=partial(self._server.events.restore_changed, self.id),

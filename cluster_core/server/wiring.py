@@ -47,6 +47,8 @@ from cluster_core.errors import (
 )
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.backups import Backups
+from cluster_core.jobs.ingest.new_databases import NewDatabases
+from cluster_core.jobs.ingest.planning import RestorePlanner
 from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
 from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
 from cluster_core.jobs.rebalance.progress import Progress
@@ -162,6 +164,7 @@ class Subsystems(ABC):
         self._wire_replicas()
         self._wire_database_catalog(meta)
         self._wire_activity(first_number)
+        self._wire_restores(meta)
         self._wire_databases(meta)
         self._wire_failure_detection()
         self._wire_rebalancing(meta, storage_was_full=storage_was_full)
@@ -425,8 +428,20 @@ class Subsystems(ABC):
             self.outgoing,
         )
 
+    def _wire_restores(self, meta: MetaGroup) -> None:
+        planner = RestorePlanner(
+            self.initial_cluster.cluster_id,
+            self.router.cluster_version,
+            self.targets,
+            self.credentials,
+            self.clock,
+            self.config,
+        )
+        self.new_databases = NewDatabases(meta, self.database_catalog, planner, self.targets)
+
     def _wire_backups(self, meta: MetaGroup) -> None:
         self.backups = Backups(
+            databases=self.database_catalog,
             initial_cluster=self.initial_cluster,
             meta=meta,
             router=self.router,

@@ -100,6 +100,11 @@ async def be_restored_and_followed(world: World) -> World:
             await node.ask(KotobaCluster.restoring)
             await node.ask(lambda cluster: cluster.insist_on_restore("differs"))
     await restoring.come_to(world, "done")
+    await _not_leading(world).ask(partial(_abandon_a_clone, target=world.target.url))
+    catalog = world.nodes[0].cluster.node.placements.databases
+    await world.until(
+        lambda: catalog.counters.next_id > 1 and not catalog.rows, 10, "it is dropped"
+    )
     pair = Pair(world)
     pair.second.start_all()
     await settle(pair.second)
@@ -120,6 +125,11 @@ async def be_restored_and_followed(world: World) -> World:
     await other.ask(KotobaCluster.switch)
     await come_to(pair.second, "open")
     return pair.second
+
+
+async def _abandon_a_clone(cluster: KotobaCluster, *, target: str) -> None:
+    await cluster.database("clone").restore(target, source_database="neo4j")
+    await cluster.database("clone").give_up_restore()
 
 
 def _not_leading(world: World) -> SimNode:

@@ -225,6 +225,8 @@ class BackupJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Set if the incremental backups did not match the checksum of the next full backup."""
     backups: list[Backup]
     """Recent backups, newest first."""
+    databases: list[str] | None = None
+    """The chosen databases. None means all, including those created later."""
 
 
 class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -632,6 +634,12 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The restored API keys: id, name and role."""
     problem: str | None
     """The problem that blocks or blocked it."""
+    source_database: str | None = None
+    """In the restore of one database: its name in the backups."""
+    other_databases: list[str] | None = None
+    """In the restore of a cluster: the databases besides ``neo4j``. They are loaded first, and the
+    counts of rows, nodes and edges include those that are done."""
+    other_databases_done: int | None = None
 
 
 class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -628,14 +628,17 @@ export class Client {
       everyS,
       fullEveryS,
       share,
+      databases,
     }: {
       readonly full?: boolean;
       readonly everyS?: number;
       readonly fullEveryS?: number;
       readonly share?: number;
+      /** The databases of this and later backups to the target. `["*"]` means all again. */
+      readonly databases?: readonly string[];
     } = {},
   ): Promise<BackupJob> {
-    const body = { target, full, every_s: everyS, full_every_s: fullEveryS, share };
+    const body = { target, full, every_s: everyS, full_every_s: fullEveryS, share, databases };
     return (await this.request("POST", "/v1/backups", { body })) as BackupJob;
   }
 
@@ -650,6 +653,9 @@ export class Client {
   /**
    * Restores a backup into an empty cluster. Resolves once the restore is accepted. The cluster
    * serves requests again when {@link restoring} reports `done`.
+   *
+   * With `sourceDatabase`, or on a client of a database besides `neo4j`, only the client's database
+   * is restored. It is created with `partitionCount`, or else must be empty.
    */
   async restore(
     target: string,
@@ -658,14 +664,26 @@ export class Client {
       cluster,
       withKeys,
       forgetKeys,
+      sourceDatabase,
+      partitionCount,
     }: {
       readonly asOf?: string;
       readonly cluster?: string;
       readonly withKeys?: boolean;
       readonly forgetKeys?: boolean;
+      readonly sourceDatabase?: string;
+      readonly partitionCount?: number;
     } = {},
   ): Promise<Restore> {
-    const body = { target, as_of: asOf, cluster, with_keys: withKeys, forget_keys: forgetKeys };
+    const body = {
+      target,
+      as_of: asOf,
+      cluster,
+      with_keys: withKeys,
+      forget_keys: forgetKeys,
+      source_database: sourceDatabase,
+      partition_count: partitionCount,
+    };
     return (await this.request("POST", "/v1/restore", { body })) as Restore;
   }
 

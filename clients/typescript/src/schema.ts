@@ -330,14 +330,19 @@ export interface paths {
         put?: never;
         /**
          * Restore a backup
-         * @description The cluster must be empty, and its partition count must be the backup's or a multiple of it.
+         * @description Restores all databases. The cluster must be empty, and its partition count must be that of
+         *     the backup's `neo4j` or a multiple of it.
+         *
+         *     With `source_database`, or at the path of a database besides `neo4j`, restores only that
+         *     database while the others serve. It is created, or else must be empty.
          *
          *     Reads and writes get 503 until the restore is `done`. The restore survives server failures.
          */
         post: operations["restore"];
         /**
          * Abort the restore
-         * @description Deletes the data restored so far and opens the cluster empty.
+         * @description Deletes the data restored so far and opens the database empty. A database that the restore
+         *     has created is dropped.
          */
         delete: operations["give_up_restore"];
         options?: never;
@@ -357,7 +362,7 @@ export interface paths {
         /**
          * Force the restore to continue
          * @description Overrides one obstacle. In state `damaged`, damaged segments are skipped. In `differs`, the
-         *     cluster opens with the data that it has. In `waiting`, idempotency records are discarded.
+         *     database opens with the data that it has. In `waiting`, idempotency records are discarded.
          */
         post: operations["insist_on_restore"];
         delete?: never;
@@ -1059,9 +1064,9 @@ export interface paths {
         put?: never;
         /**
          * Start or schedule a backup
-         * @description The cluster writes a consistent snapshot while writes continue. It contains every write
-         *     acknowledged before this request. The backup is incremental if the last one in the target can be
-         *     continued.
+         * @description The cluster writes a snapshot of all databases, or of chosen ones, at one timestamp while
+         *     writes continue. It contains every write acknowledged before this request. The backup is
+         *     incremental if the last one in the target can be continued.
          *
          *     Returns 409 while another requested backup is unfinished. Returns 502, and creates no job, if a
          *     new target does not exist.
@@ -1102,7 +1107,7 @@ export interface paths {
         };
         /**
          * List pins
-         * @description History is kept from the oldest pin onwards, regardless of the retention period.
+         * @description Every database keeps history from the oldest pin onwards, regardless of the retention.
          */
         get: operations["get_pins"];
         put?: never;
@@ -1299,6 +1304,11 @@ export interface components {
              * @description Recent backups, newest first.
              */
             backups: components["schemas"]["Backup"][];
+            /**
+             * Databases
+             * @description The chosen databases. Null means all, including those created later.
+             */
+            databases?: string[] | null;
         };
         /** BackupJobsAnswer */
         BackupJobsAnswer: {
@@ -1347,6 +1357,11 @@ export interface components {
              * @description Fraction of a core to use on each server. Null keeps the current value, initially 0.2.
              */
             share?: number | null;
+            /**
+             * Databases
+             * @description The databases to back up, or `["*"]` for all. Null keeps the current choice, initially all.
+             */
+            databases?: string[] | null;
         };
         /** Base64 */
         Base64: {
@@ -3921,6 +3936,18 @@ export interface components {
              * @description The problem that blocks or blocked it.
              */
             problem: string | null;
+            /**
+             * Source Database
+             * @description In the restore of one database: its name in the backups.
+             */
+            source_database?: string | null;
+            /**
+             * Other Databases
+             * @description In the restore of a cluster: the databases besides `neo4j`. They are loaded first, and the counts of rows, nodes and edges include those that are done.
+             */
+            other_databases?: string[] | null;
+            /** Other Databases Done */
+            other_databases_done?: number | null;
         };
         /**
          * RestoreRequest
@@ -3955,6 +3982,16 @@ export interface components {
              * @default false
              */
             forget_keys?: boolean;
+            /**
+             * Source Database
+             * @description Restore only this database of the backups. Null means the database that the path names, and for `neo4j` all databases.
+             */
+            source_database?: string | null;
+            /**
+             * Partition Count
+             * @description For a database that the restore creates. Null means the backup's.
+             */
+            partition_count?: number | null;
         };
         /** Root */
         Root: {
@@ -10878,6 +10915,15 @@ export interface operations {
             };
             /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
             403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -1,12 +1,14 @@
 """Backup chains for point-in-time restore: a full backup followed by contiguous increments.
 
-A chain can restore the timestamp of its full backup and every later one up to its end.
+A chain can restore the timestamp of its full backup and every later one up to its end. The parts
+of one database (``manifests.py``) form chains in the same way. A database that reuses a name begins
+with a full part, so it never continues the chain of its predecessor.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from cluster_core.common.hlc import format_timestamp, last_of_ms, rfc3339, wall_of
 from cluster_core.common.types import Timestamp
@@ -14,7 +16,19 @@ from cluster_core.errors import InvalidRequest, NotFound
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.rows import added
 
-__all__ = ["Chain", "chain_to", "expired", "links", "of_cluster", "stretches", "sums_of"]
+__all__ = [
+    "Chain",
+    "chain_to",
+    "expired",
+    "links",
+    "of_cluster",
+    "of_database",
+    "stretches",
+    "sums_of",
+]
+
+_NAMES_MAX: Final = 10
+"""The most names that an error lists."""
 
 
 class Chain(NamedTuple):
@@ -22,6 +36,28 @@ class Chain(NamedTuple):
 
     backups: tuple[Manifest, ...]
     as_of: Timestamp
+
+    def databases(self) -> list[str]:
+        """Return the databases that were backed up as of ``as_of``.
+
+        Raises NotFound if one may have existed then, but its changes up to then were not saved.
+        """
+        last = self.backups[-1]
+        covered = dict.fromkeys(
+            part.database for part in last.contents if _has(part.span, self.as_of)
+        )
+        before = self.backups[-2] if self.as_of < last.span.upto else None
+        if before and (missing := [name for name in before.databases if name not in covered]):
+            raise NotFound(
+                f"no backup has the database `{missing[0]}` as of {rfc3339(self.as_of)}, since it "
+                f"was dropped, reloaded or left out between {_text(before.span.upto)} and "
+                f"{_text(last.span.upto)}: choose one of those moments, or one database at a time"
+            )
+        return list(covered)
+
+    def of(self, database: str) -> Chain:
+        """Return the chain of one database's parts. Raises NotFound."""
+        return chain_to(of_database(self.backups, database), self.as_of)
 
 
 def of_cluster(backups: Iterable[Manifest], cluster: str | None) -> list[Manifest]:
@@ -40,6 +76,16 @@ def of_cluster(backups: Iterable[Manifest], cluster: str | None) -> list[Manifes
     return found
 
 
+def of_database(backups: Sequence[Manifest], database: str) -> list[Manifest]:
+    """Select the parts of one database. Raises NotFound."""
+    parts = [part for backup in backups for part in backup.contents if part.database == database]
+    if not parts:
+        names = max(backups, key=_order).databases
+        listed = ", ".join(names[:_NAMES_MAX]) + (" and more" if names[_NAMES_MAX:] else "")
+        raise NotFound(f"no backup has a database `{database[:63]}`; the newest has {listed}")
+    return parts
+
+
 def links(backups: Iterable[Manifest]) -> dict[Span, Manifest | None]:
     """Map each restorable backup to its base, or to None if it is a full backup.
 
@@ -51,7 +97,7 @@ def links(backups: Iterable[Manifest]) -> dict[Span, Manifest | None]:
     for backup in sorted(backups, key=_order):
         span = backup.span
         base = None if span.after is None else ends.get((span.cluster, span.after))
-        if span.after is None or (base and base.partition_count == backup.partition_count):
+        if span.after is None or (base and _may_follow(backup, base)):
             found[span] = base
             ends[span.cluster, span.upto] = backup
     return found
@@ -104,6 +150,11 @@ def expired(backups: Sequence[Manifest], before: Timestamp) -> list[Manifest]:
         if backup.span in needed and base is not None:
             needed.add(base.span)
     return sorted((one for one in backups if one.span not in needed), key=_order, reverse=True)
+
+
+def _may_follow(increment: Manifest, base: Manifest) -> bool:
+    """The partition counts of backups with parts are compared in the chain of each database."""
+    return bool(increment.parts or base.parts) or increment.partition_count == base.partition_count
 
 
 def _order(backup: Manifest) -> tuple[Timestamp, bool]:

@@ -4,17 +4,24 @@ A *full* backup contains what a read at ``upto`` sees. For each entity deleted i
 hour it also contains the last version and the deletion, which a retried creation must find. An
 *increment* contains every change in ``(after, upto]``.
 
+A backup of ``neo4j`` alone has format 1. Any other has format 2, which earlier releases refuse, and
+consists of *parts*. A part is a full backup or an increment of one database. A database that is new
+to a chain has two parts in one increment: its earliest state, and the changes since.
+
 Timestamps, CIDs and hashes are text in the files, and numbers or bytes in memory.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Final, Literal, TypeVar
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
+from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
+from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, InvalidRequest
@@ -32,6 +39,7 @@ __all__ = [
     "ArchivedKey",
     "Manifest",
     "Span",
+    "combined",
     "decode_manifest",
     "encode_job",
     "encode_manifest",
@@ -39,6 +47,8 @@ __all__ = [
 
 MANIFEST_BYTES_MAX: Final = 32 << 20
 """Enough for half a million segments, or more than two billion rows."""
+
+FORMAT_WITH_PARTS: Final = 2
 
 CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
 
@@ -100,7 +110,7 @@ class ArchivedKey(msgspec.Struct, frozen=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """The metadata of a completed backup."""
+    """The metadata of a completed backup, or of one of its parts."""
 
     span: Span
     partition_count: int
@@ -114,11 +124,48 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     indexes: tuple[ArchivedIndex, ...] = ()
     api_keys: tuple[ArchivedKey, ...] = ()
     accounts: Accounts = NO_ACCOUNTS
+    parts: tuple[Manifest, ...] = ()
+    """Empty in format 1. Otherwise the partitions, segments and rows above are those of all."""
+    database: str = DEFAULT_NAME
+    stored_in: Span | None = None
+    """For a part: the backup whose folder has its segments."""
+
+    @property
+    def contents(self) -> tuple[Manifest, ...]:
+        """The parts. A backup of format 1 is its own only part."""
+        return self.parts or (self,)
+
+    @property
+    def databases(self) -> list[str]:
+        return list(dict.fromkeys(part.database for part in self.contents))
 
     @property
     def total(self) -> int:
         """The change of the whole graph's checksum."""
         return added(*self.sums)
+
+
+def combined(
+    span: Span,
+    parts: Sequence[Manifest],
+    api_keys: tuple[ArchivedKey, ...] = (),
+    accounts: Accounts = NO_ACCOUNTS,
+) -> Manifest:
+    """Return the manifest of the backup that consists of ``parts``, in format 1 if possible."""
+    parts = [replace(part, api_keys=api_keys, accounts=accounts) for part in parts]
+    if [(part.database, part.span) for part in parts] == [(DEFAULT_NAME, span)]:
+        return parts[0]
+    return Manifest(
+        span=span,
+        partition_count=sum(part.partition_count for part in parts),
+        pages=tuple(page for part in parts for page in part.pages),
+        sums=tuple(total for part in parts for total in part.sums),
+        rows=sum(part.rows for part in parts),
+        size=sum(part.size for part in parts),
+        api_keys=api_keys,
+        accounts=accounts,
+        parts=tuple(replace(part, stored_in=span) for part in parts),
+    )
 
 
 class _Format(msgspec.Struct):
@@ -146,6 +193,26 @@ class _ManifestFile(_JobFile):
     accounts_sha256: str | UnsetType = UNSET
 
 
+class _Part(msgspec.Struct):
+    database: Annotated[str, Meta(pattern=r"^[a-z0-9][a-z0-9.-]{2,62}\Z")]
+    after: str | None
+    upto: str
+    partition_count: Annotated[int, Meta(ge=1, le=1024)]
+    rows: _Count
+    bytes: _Count
+    indexes: tuple[ArchivedIndex, ...]
+    sums: list[_Hex]
+    pages: list[str]
+
+
+class _FileWithParts(_JobFile):
+    api_keys: tuple[ArchivedKey, ...]
+    accounts: Accounts
+    parts: Annotated[list[_Part], Meta(min_length=1)]
+    sha256: str = ""
+    """The hash of the file without this field."""
+
+
 def encode_job(span: Span) -> bytes:
     """Encode ``job.json``."""
     return _written(_JobFile(FORMAT, span.cluster, *_times(span)))
@@ -153,6 +220,8 @@ def encode_job(span: Span) -> bytes:
 
 def encode_manifest(manifest: Manifest) -> bytes:
     """Encode ``backup.json``."""
+    if manifest.parts:
+        return _encode_with_parts(manifest)
     backup = _ManifestFile(
         FORMAT,
         manifest.span.cluster,
@@ -168,42 +237,95 @@ def encode_manifest(manifest: Manifest) -> bytes:
     if manifest.accounts != NO_ACCOUNTS:
         backup.accounts = manifest.accounts
         backup.accounts_sha256 = _seal_of_accounts(manifest.accounts)
-    return _written(msgspec.structs.replace(backup, sha256=_seal(backup)))
+    return _written(replace(backup, sha256=_seal(backup)))
+
+
+def _encode_with_parts(manifest: Manifest) -> bytes:
+    parts = [
+        _Part(
+            part.database,
+            *_times(part.span),
+            part.partition_count,
+            part.rows,
+            part.size,
+            part.indexes,
+            [f"{total:064x}" for total in part.sums],
+            [cid_text(page) for page in part.pages],
+        )
+        for part in manifest.parts
+    ]
+    span = manifest.span
+    backup = _FileWithParts(
+        FORMAT_WITH_PARTS, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
+    )
+    return _written(replace(backup, sha256=_seal_with_parts(backup)))
 
 
 def decode_manifest(content: bytes) -> Manifest:
     """Decode and validate ``backup.json``. Raises BackupDamaged."""
     format_ = _read(content, _Format).format
-    if format_ != FORMAT:
-        raise BackupDamaged(f"backup.json has format {format_}, and this program reads {FORMAT}")
-    backup = _read(content, _ManifestFile)
-    if (backup.sha256, backup.accounts_sha256) != (
-        _seal(backup),
-        _seal_of_accounts(backup.accounts),
-    ):
-        raise BackupDamaged("backup.json is damaged: its hash does not match")
     try:
-        after = None if backup.after is None else parse_timestamp(backup.after, where="after")
-        span = Span(backup.cluster, after, parse_timestamp(backup.upto, where="upto"))
-        pages = tuple(parse_cid(page, "pages") for page in backup.pages)
-        for key in backup.api_keys:
+        if format_ == FORMAT:
+            manifest = _decode_plain(_read(content, _ManifestFile))
+        elif format_ == FORMAT_WITH_PARTS:
+            manifest = _decode_with_parts(_read(content, _FileWithParts))
+        else:
+            known = f"this program reads {FORMAT} and {FORMAT_WITH_PARTS}"
+            raise BackupDamaged(f"backup.json has format {format_}, and {known}")
+        for key in manifest.api_keys:
             parse_timestamp(key.created_at, where="created_at")
             parse_timestamp(key.expires_at or key.created_at, where="expires_at")
     except InvalidRequest as error:
         raise BackupDamaged(f"backup.json is damaged: {error.detail}") from None
-    if len(backup.sums) != backup.partition_count or (after or 0) >= span.upto:
-        raise BackupDamaged("backup.json is damaged: it contradicts itself")
+    return manifest
+
+
+def _decode_plain(backup: _ManifestFile) -> Manifest:
+    seals = _seal(backup), _seal_of_accounts(backup.accounts)
+    _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
+    accounts = NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts
+    return replace(_contents(backup.cluster, backup), api_keys=backup.api_keys, accounts=accounts)
+
+
+def _decode_with_parts(backup: _FileWithParts) -> Manifest:
+    _require(backup.sha256 == _seal_with_parts(backup), "its hash does not match")
+    span = _span(backup.cluster, backup)
+    parts = [
+        replace(_contents(backup.cluster, part), database=part.database) for part in backup.parts
+    ]
+    _require(all(_is_within(part.span, span) for part in parts), "it contradicts itself")
+    return combined(span, parts, backup.api_keys, backup.accounts)
+
+
+def _contents(cluster: str, part: _ManifestFile | _Part) -> Manifest:
+    _require(len(part.sums) == part.partition_count, "it contradicts itself")
     return Manifest(
-        span=span,
-        partition_count=backup.partition_count,
-        pages=pages,
-        sums=tuple(int(one, 16) for one in backup.sums),
-        rows=backup.rows,
-        size=backup.bytes,
-        indexes=backup.indexes,
-        api_keys=backup.api_keys,
-        accounts=NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts,
+        span=_span(cluster, part),
+        partition_count=part.partition_count,
+        pages=tuple(parse_cid(page, "pages") for page in part.pages),
+        sums=tuple(int(total, 16) for total in part.sums),
+        rows=part.rows,
+        size=part.bytes,
+        indexes=part.indexes,
     )
+
+
+def _span(cluster: str, times: _JobFile | _Part) -> Span:
+    after = None if times.after is None else parse_timestamp(times.after, where="after")
+    span = Span(cluster, after, parse_timestamp(times.upto, where="upto"))
+    _require((after or 0) < span.upto, "it contradicts itself")
+    return span
+
+
+def _is_within(part: Span, backup: Span) -> bool:
+    if backup.after is None:
+        return part == backup
+    return backup.after <= (part.after or part.upto) and part.upto <= backup.upto
+
+
+def _require(holds: bool, otherwise: str) -> None:
+    if not holds:
+        raise BackupDamaged(f"backup.json is damaged: {otherwise}")
 
 
 def _times(span: Span) -> tuple[str | None, str]:
@@ -212,7 +334,6 @@ def _times(span: Span) -> tuple[str | None, str]:
 
 def _seal(backup: _ManifestFile) -> str:
     """Omits the fields that earlier releases can ignore, since they must compute the same hash."""
-    replace = msgspec.structs.replace
     indexes = tuple(
         replace(
             one,
@@ -223,6 +344,10 @@ def _seal(backup: _ManifestFile) -> str:
     )
     sealed = replace(backup, indexes=indexes, sha256="", accounts=UNSET, accounts_sha256=UNSET)
     return digest_of(msgspec.json.encode(sealed)).hex()
+
+
+def _seal_with_parts(backup: _FileWithParts) -> str:
+    return digest_of(msgspec.json.encode(replace(backup, sha256=""))).hex()
 
 
 def _seal_of_accounts(accounts: Accounts | UnsetType) -> str | UnsetType:

@@ -20,7 +20,7 @@ from cluster_core.common.ports import Target
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, NotFound, TargetFailed
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.jobs.archive.chains import Chain, chain_to, expired, of_cluster
+from cluster_core.jobs.archive.chains import Chain, chain_to, expired, of_cluster, of_database
 from cluster_core.jobs.archive.manifests import (
     CLUSTER_PATTERN,
     MANIFEST_BYTES_MAX,
@@ -55,15 +55,19 @@ class Catalogue(NamedTuple):
     damaged: dict[str, str]
     """Folders with an unreadable ``backup.json``, and the reason for each."""
 
-    def chain(self, as_of: Timestamp | None = None) -> Chain:
+    def chain(self, as_of: Timestamp | None = None, database: str | None = None) -> Chain:
         """Like :func:`~cluster_core.jobs.archive.chains.chain_to`, with no silent fallback if the
         newest backup is damaged. Raises BackupDamaged, NotFound and InvalidRequest.
+
+        With ``database``, the chain has its parts. By default it ends where that database was last
+        backed up, even if it was dropped since.
         """
         newest = max((one.span.upto for one in self.backups), default=0)
         for folder, why in self.damaged.items():
             if not self.backups or (as_of is None and time_of(folder) > newest):
                 raise BackupDamaged(f"the newest backup, {folder}, cannot be used: {why}")
-        return chain_to(of_cluster(self.backups, None), as_of)
+        backups = of_cluster(self.backups, None)
+        return chain_to(backups if database is None else of_database(backups, database), as_of)
 
     def expired(self, before: Timestamp, now: Timestamp) -> list[str]:
         """Return the folders not needed for any time from ``before`` on, in a safe deletion order.
@@ -91,7 +95,11 @@ class BackupRepository:
         return await self._read(await self._folders(cluster))
 
     async def chain(
-        self, cluster: str | None = None, as_of: Timestamp | None = None, base: Timestamp = 0
+        self,
+        cluster: str | None = None,
+        as_of: Timestamp | None = None,
+        base: Timestamp = 0,
+        database: str | None = None,
     ) -> Chain:
         """Like :meth:`Catalogue.chain`, but avoids reading every manifest.
 
@@ -111,8 +119,8 @@ class BackupRepository:
             end = min((time for time in fulls if time > moment), default=TIMESTAMP_MAX)
             near = [folder for folder in folders if begin <= time_of(folder) <= end]
             with suppress(NotFound, BackupDamaged):
-                return (await self._read(near)).chain(as_of)
-        return (await self._read(folders)).chain(as_of)
+                return (await self._read(near)).chain(as_of, database)
+        return (await self._read(folders)).chain(as_of, database)
 
     async def _folders(self, cluster: str | None) -> list[str]:
         return [
@@ -149,9 +157,13 @@ class BackupRepository:
             raise BackupDamaged(f"{MANIFEST} belongs to {manifest.span.folder}")
         return manifest
 
-    async def page(self, span: Span, name: Digest) -> Segment:
-        """Read a segment. Raises BackupDamaged, also if it has timestamps outside ``span``."""
-        packed = await self.target.get(f"{span.folder}/{_file(name)}", PACKED_BYTES_MAX)
+    async def page(self, span: Span, name: Digest, stored_in: Span | None = None) -> Segment:
+        """Read a segment. Raises BackupDamaged, also if it has timestamps outside ``span``.
+
+        The segments of a part are in the folder of the backup ``stored_in``.
+        """
+        folder = (stored_in or span).folder
+        packed = await self.target.get(f"{folder}/{_file(name)}", PACKED_BYTES_MAX)
         if packed is None:
             raise BackupDamaged(f"page {cid_text(name)} is missing")
         page = decode_page(packed, name)

@@ -51,7 +51,7 @@ __all__ = [
 ]
 
 FORMAT: Final = 1
-"""The format version of segments and manifests."""
+"""The format version of segments, and of manifests without parts."""
 
 PAGE_ROWS_MAX: Final = 5_000
 """The limit on rows and idempotency records together."""

@@ -6,7 +6,7 @@
 - *Links*: every row replaces exactly the preceding live row, and every edge has both endpoints at
   the requested time.
 
-Live entities are kept in memory, at about 200 bytes each.
+The live entities of one database at a time are kept in memory, at about 200 bytes each.
 """
 
 from __future__ import annotations
@@ -73,13 +73,30 @@ class _Graph:
 async def verify(
     repository: BackupRepository, chain: Chain, on_rows: Callable[[int], None] = lambda rows: None
 ) -> Verified:
-    """Verify ``chain``, reporting progress to ``on_rows``. Raises BackupDamaged, TargetFailed."""
+    """Verify each database of ``chain``, reporting progress to ``on_rows``, and return the totals.
+
+    Raises BackupDamaged, TargetFailed, and NotFound as :meth:`Chain.databases` does.
+    """
+    graphs = [await _verify(repository, chain.of(name), on_rows) for name in chain.databases()]
+    return Verified(
+        sum(graph.vertices for graph in graphs),
+        sum(graph.edges for graph in graphs),
+        added(*(graph.total for graph in graphs)),
+    )
+
+
+async def _verify(
+    repository: BackupRepository, chain: Chain, on_rows: Callable[[int], None]
+) -> Verified:
     graph = _Graph()
-    for manifest in chain.backups:
+    for part in chain.backups:
         try:
-            await _take(repository, manifest, chain.as_of, graph, on_rows)
+            await _take(repository, part, chain.as_of, graph, on_rows)
         except BackupDamaged as error:
-            raise BackupDamaged(f"in {manifest.span.folder}, {error.detail}") from None
+            where = part.span.folder
+            if part.stored_in is not None:
+                where = f"the database `{part.database}` of {part.stored_in.folder}"
+            raise BackupDamaged(f"in {where}, {error.detail}") from None
     return graph.verified()
 
 
@@ -112,7 +129,8 @@ async def _pages(repository: BackupRepository, manifest: Manifest) -> AsyncGener
     asked: deque[asyncio.Future[Segment]] = deque()
     try:
         for name in manifest.pages:
-            asked.append(asyncio.ensure_future(repository.page(manifest.span, name)))
+            page = repository.page(manifest.span, name, manifest.stored_in)
+            asked.append(asyncio.ensure_future(page))
             if len(asked) > AHEAD:
                 yield await asked.popleft()
         while asked:

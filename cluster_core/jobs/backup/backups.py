@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from cluster_core.catalog.credentials import Credentials
+from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker
@@ -18,6 +19,7 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.status import BackupJobStatus, BackupStatus
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.common.versions import DATABASES, require_version
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -74,6 +76,7 @@ class Backups:
         initial_cluster: InitialCluster,
         meta: MetaGroup,
         router: Router,
+        databases: Databases,
         closed: ClosedTimestamps,
         engine: Engine,
         targets: Targets,
@@ -84,22 +87,25 @@ class Backups:
         is_full: Callable[[], bool],
         publish: Callable[[EventType, NodeId, str], None],
     ) -> None:
-        self._partitions = router.partitions
-        self.pins = Pins(meta, router, clock, config, initial_cluster.cluster_id, is_full)
+        self._databases = databases
+        self.pins = Pins(
+            meta, router, clock, config, initial_cluster.cluster_id, databases, is_full
+        )
         self._table = JobTable(
             meta,
             self.pins,
             clock,
             config.backup,
             initial_cluster.cluster_id,
-            router.partitions,
+            databases,
             self._look_at_jobs,
         )
         self._context = RunnerContext(
             cluster_id=initial_cluster.cluster_id,
+            databases=databases,
             table=self._table,
             pins=self.pins,
-            reading=SegmentReader(router, closed, engine, targets, config, steady_s),
+            reading=SegmentReader(router, databases, closed, engine, targets, config, steady_s),
             router=router,
             targets=targets,
             clock=clock,
@@ -123,6 +129,9 @@ class Backups:
         the probe.
         """
         wish.check()
+        if wish.databases is not None:
+            version = self._context.router.cluster_version()
+            require_version(version, DATABASES, "a choice of databases")
         target = self._context.targets.permit(wish.target)
         if all(job.target != target for job in self._table.known()):
             await self._context.targets.open(target).folders("")
@@ -140,7 +149,7 @@ class Backups:
         return list(map(self._status, self._table.known()))
 
     def _status(self, job: BackupJob) -> BackupJobStatus:
-        return _job_status(job, self._partitions.count, self._context.clock.latest)
+        return _job_status(job, self._table.partition_count, self._context.clock.latest)
 
     async def page(
         self,
@@ -151,23 +160,28 @@ class Backups:
         deadline: float,
         *,
         by_time: bool = False,
+        database: int = 0,
     ) -> ArchivePage:
         """See :meth:`~cluster_core.cluster.KotobaCluster.archive_page`."""
-        if not 0 <= partition < self._partitions.count:
+        info = self._databases.by_id(database)
+        if info is None or not 0 <= partition < info.partitions.count:
             raise NotFound(f"there is no partition {partition}")
         if len(cursor) > POSITION_BYTES_MAX or (cursor and upto is None):
             why = "must be the cursor of the previous page, sent with the same upto"
             raise invalid([{"where": "cursor", "why": why}])
-        closed = self._closed.among(self._partitions.groups)
+        closed = self._closed.among(info.partitions.groups)
         span = Span(self._context.cluster_id, after, closed if upto is None else upto)
         if not closed or max(span.upto, after or 0) > closed:
             raise Unavailable(f"data is final only up to {format_timestamp(closed)}")
         if (after or 0) > span.upto:
             raise invalid([{"where": "after", "why": "must not be above upto"}])
-        step = SegmentRequest("send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time)
+        step = SegmentRequest(
+            "send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time, database=database
+        )
         reading, own = self._context.reading, self._context.router.node_id
         trouble: KotobaError = Unavailable(f"no server with partition {partition} is reachable")
-        for node in sorted(reading.readers(partition), key=lambda node: node != own):
+        readers = reading.readers(reading.group_of(step))
+        for node in sorted(readers, key=lambda node: node != own):
             try:
                 piece = await reading.ask(node, step, deadline)
             except HistoryCollected:
@@ -236,7 +250,9 @@ class Backups:
             self._publish(type_, node, detail)
 
 
-def _job_status(job: BackupJob, partition_count: int, now: Timestamp) -> BackupJobStatus:
+def _job_status(
+    job: BackupJob, count_of: Callable[[Backup], int], now: Timestamp
+) -> BackupJobStatus:
     saved = job.saved
     return BackupJobStatus(
         id=job.id,
@@ -248,7 +264,8 @@ def _job_status(job: BackupJob, partition_count: int, now: Timestamp) -> BackupJ
         upto=None if saved is None else format_timestamp(saved),
         age_s=None if saved is None else max(0, wall_of(now) - wall_of(saved)) // 1000,
         doubt=job.doubt,
-        backups=[_backup_status(one, partition_count) for one in reversed(job.backups)],
+        backups=[_backup_status(one, count_of(one)) for one in reversed(job.backups)],
+        databases=list(job.databases) or None,
     )
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -20,7 +20,9 @@ from cluster_core.common.types import NodeId, name_of
 from cluster_core.errors import (
     BackupDamaged,
     HistoryCollected,
+    HistoryLost,
     KotobaError,
+    NotFound,
     OutcomeUnknown,
     RetryError,
     TargetFailed,
@@ -31,6 +33,7 @@ from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.job_table import PartitionProgress
 from cluster_core.jobs.backup.jobs import BackupJob
 from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest, SegmentResult
+from cluster_core.jobs.backup.sources import Part
 from cluster_core.replication.router import Router
 
 __all__ = ["AGAIN_S", "STEP_S", "STEP_S_MAX", "BackupCopier", "RetryBudget"]
@@ -63,12 +66,19 @@ class RetryBudget:
         if isinstance(error, RetryError | OutcomeUnknown):
             return
         self._deadline = self._deadline or within(self._seconds)
-        if isinstance(error, HistoryCollected) or within(0) >= self._deadline:
+        if (
+            isinstance(error, HistoryCollected | HistoryLost | NotFound)
+            or within(0) >= self._deadline
+        ):
             raise error
 
 
 class BackupCopier:
-    """Copies the partitions of one backup, resuming from ``copied`` and updating it."""
+    """Copies the partitions of one backup, resuming from ``copied`` and updating it.
+
+    ``copied`` lists the partitions of all ``parts`` in order. Those of a part that ceases to be
+    intact stay unfinished.
+    """
 
     def __init__(
         self,
@@ -76,7 +86,10 @@ class BackupCopier:
         router: Router,
         job: BackupJob,
         span: Span,
+        parts: Sequence[Part],
         copied: list[PartitionProgress],
+        *,
+        is_intact: Callable[[Part], bool],
         patience_s: float,
     ) -> None:
         self.copied = copied
@@ -84,7 +97,9 @@ class BackupCopier:
         """The last error of each stalled partition."""
         self._reading = reading
         self._router = router
-        self._step = SegmentRequest("write", span, job.target, job.share)
+        self._step = SegmentRequest("write", span, job.target, job.share, stored_in=span)
+        self._partitions = [(part, at) for part in parts for at in range(part.partition_count)]
+        self._is_intact = is_intact
         self._patience_s = patience_s
         self._step_s = STEP_S
         self._asked: Counter[NodeId] = Counter()
@@ -92,41 +107,50 @@ class BackupCopier:
 
     async def run(self) -> None:
         """Copy everything. Raises an error that outlasts its retry budget."""
-        partitions = iter(range(len(self.copied)))
+        numbers = iter(range(len(self.copied)))
         try:
             async with asyncio.TaskGroup() as tasks:
                 for _ in range(PER_NODE * len(self._reading.nodes())):
-                    tasks.create_task(self._copy(partitions))
+                    tasks.create_task(self._copy(numbers))
         except ExceptionGroup as errors:  # before Python 3.11.4, except* regroups what it raises
             if not all(isinstance(it, KotobaError) for it in errors.exceptions):
                 raise
             raise errors.exceptions[0] from None
 
-    async def _copy(self, partitions: Iterator[int]) -> None:
-        for partition in partitions:
-            while (position := self.copied[partition].position) is not None:
-                step = replace(self._step, partition=partition, position=position)
-                self.copied[partition] = _with(
-                    self.copied[partition], await self._with_retries(step)
-                )
-                self.troubles.pop(partition, None)
+    async def _copy(self, numbers: Iterator[int]) -> None:
+        for number in numbers:
+            part, partition = self._partitions[number]
+            span = Span(self._step.span.cluster, part.after, part.upto)
+            first = replace(self._step, span=span, database=part.database, partition=partition)
+            while (position := self.copied[number].position) is not None:
+                piece = await self._with_retries(number, replace(first, position=position))
+                self.troubles.pop(number, None)
+                if piece is None:
+                    break
+                self.copied[number] = _with(self.copied[number], piece)
 
-    async def _with_retries(self, step: SegmentRequest) -> SegmentResult:
-        patience = RetryBudget(self._patience_s)
-        while True:
+    async def _with_retries(self, number: int, step: SegmentRequest) -> SegmentResult | None:
+        """Return None if the part is no longer intact."""
+        part, patience = self._partitions[number][0], RetryBudget(self._patience_s)
+        while self._is_intact(part):
             try:
                 return await self._by_any(step)
             except KotobaError as error:
-                self.troubles[step.partition] = error.detail
+                if not self._is_intact(part):
+                    break
+                if part.database:
+                    error.detail = f"in the database `{part.name}`, {error.detail}"
+                self.troubles[number] = error.detail
                 patience.bear(error)
             await asyncio.sleep(AGAIN_S)
+        return None
 
     async def _by_any(self, step: SegmentRequest) -> SegmentResult:
         """Try each pair of replicas. If all fail, raise the error least likely to be transient."""
-        group = self._router.partitions.groups[step.partition]
+        group = self._reading.group_of(step)
         leader, now = self._router.leader(group), within(0)
         nodes = sorted(
-            self._reading.readers(step.partition),
+            self._reading.readers(group),
             key=lambda node: (self._shunned.get(node, 0) > now, node == leader, self._asked[node]),
         )
         if len(nodes) < min(2, len(self._router.tables[group].nodes)):

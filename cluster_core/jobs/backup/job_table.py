@@ -13,16 +13,17 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import BackupConfig
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
-from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import META_GROUP, Digest, NodeId, Timestamp
 from cluster_core.errors import KotobaError, NoLeader, NotFound, TooLarge
 from cluster_core.graph.model.values import invalid
 from cluster_core.jobs.archive.manifests import Span
-from cluster_core.jobs.backup.jobs import BackupJob, BackupRequest
+from cluster_core.jobs.backup.jobs import ALL_DATABASES, Backup, BackupJob, BackupRequest
 from cluster_core.jobs.backup.pins import OF_BACKUPS, Pin, Pins
+from cluster_core.jobs.backup.sources import online
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.router import confirm
@@ -70,7 +71,7 @@ class JobTable:
         clock: HybridClock,
         config: BackupConfig,
         cluster_id: str,
-        partitions: Partitions,
+        databases: Databases,
         on_change: Callable[[], None],
     ) -> None:
         self._meta = meta
@@ -78,7 +79,7 @@ class JobTable:
         self._clock = clock
         self._config = config
         self._cluster = cluster_id
-        self._partitions = range(partitions.count)
+        self._databases = databases
         self._on_change = on_change
         meta.serve(_START, self._serve_ask)
         meta.serve(_STOP, self._serve_stop)
@@ -116,11 +117,15 @@ class JobTable:
                 jobs[job.id] = msgspec.structs.replace(job, chain=None)
         return jobs
 
-    def copied(self, evaluation: Evaluation, job_id: str, span: Span) -> list[PartitionProgress]:
-        """Return the progress of each partition."""
-        values = (
-            evaluation.plain(_copied_key(job_id, partition)) for partition in self._partitions
-        )
+    def partition_count(self, backup: Backup) -> int:
+        """Return the number of partitions that ``backup`` copies; that of ``neo4j`` if unknown."""
+        return backup.partition_count or self._databases.default.partitions.count
+
+    def copied(
+        self, evaluation: Evaluation, job_id: str, span: Span, count: int
+    ) -> list[PartitionProgress]:
+        """Return the progress of the ``count`` partitions of all parts, in their order."""
+        values = (evaluation.plain(_copied_key(job_id, number)) for number in range(count))
         found = (value and _decode_copied(value) for value in values)
         return [one if one and one.span == span else PartitionProgress(span) for one in found]
 
@@ -152,9 +157,10 @@ class JobTable:
     async def _serve_ask(self, peer: NodeId, wish: BackupRequest) -> BackupJob:
         replica, evaluation = self._meta.leading()
         try:
-            if evaluation.mode.name == "restoring":
+            job = _granted(self._checked(wish), self.newest(evaluation), self._clock.now())
+            is_restoring = evaluation.mode.name == "restoring"
+            if is_restoring and not online(self._databases, evaluation, job.databases):
                 raise evaluation.mode.refusal()
-            job = _granted(wish, self.newest(evaluation), self._clock.now())
         except KotobaError:
             await confirm(replica)
             raise
@@ -163,6 +169,17 @@ class JobTable:
         await self._meta.propose(replica, draft)
         self._on_change()
         return job
+
+    def _checked(self, wish: BackupRequest) -> BackupRequest:
+        """Return ``wish`` with the stored spelling of its databases. Raises NotFound."""
+        if wish.databases is None or ALL_DATABASES in wish.databases:
+            return wish
+        names = set()
+        for name in wish.databases:
+            if (info := self._databases.find(name)) is None:
+                raise NotFound(f"there is no database `{name[:63]}`")
+            names.add(info.name)
+        return msgspec.structs.replace(wish, databases=tuple(sorted(names)))
 
     async def _serve_stop(self, peer: NodeId, job_id: str) -> BackupJob:
         replica, evaluation = self._meta.leading()
@@ -196,8 +213,9 @@ class JobTable:
         if job is not None:
             jobs[job_id] = job
         draft.put(keys.state(META_GROUP, _JOBS), _encode(dict(sorted(jobs.items()))))
-        if before is not None and (job is None or job.last_ended != before.last_ended):
-            for key in (_copied_key(job_id, partition) for partition in self._partitions):
+        if before and before.current and (job is None or job.last_ended != before.last_ended):
+            count = self.partition_count(before.current)
+            for key in (_copied_key(job_id, number) for number in range(count)):
                 if evaluation.plain(key) is not None:
                     draft.delete(key)
         name = OF_BACKUPS + job_id

@@ -1,7 +1,7 @@
 """History pins: named timestamps that hold back MVCC garbage collection beyond the retention.
 
-The meta group stores the table of pins. A partition's leader obeys only its own log, which has the
-lowest pin and the table's version (``replication/mvcc_gc.py``). Two rules apply:
+The meta group stores one table of pins for all databases. A partition's leader obeys only its own
+log, which has the lowest pin and the table's version (``replication/mvcc_gc.py``). Two rules apply:
 
 1. A pin takes effect once every partition's log has it (:meth:`Pins.hold`), so that no leader can
    miss it. Leaders learn from their meta group replica that a pin has advanced or is gone.
@@ -14,12 +14,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta
 
+from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
+from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
@@ -112,6 +114,7 @@ class Pins:
         clock: HybridClock,
         config: ClusterConfig,
         cluster_id: str,
+        databases: Databases,
         is_full: Callable[[], bool],
     ) -> None:
         self._meta = meta
@@ -119,7 +122,7 @@ class Pins:
         self._clock = clock
         self._config = config
         self._cluster = cluster_id
-        self._groups = router.partitions.groups
+        self._databases = databases
         self._is_full = is_full
         meta.serve(_PUT, self._serve_put)
         meta.serve(_REMOVE, self._serve_remove)
@@ -144,13 +147,22 @@ class Pins:
         wish = _PinRequest(name, timestamp, lease_ms)
         table = await self._meta.ask(_PUT, wish, deadline)
         try:
-            kept_since = await self.hold(table, deadline)
+            kept_since = self._collected_before(await self.hold(table, deadline))
         except RetryError as error:
             raise OutcomeUnknown(f"not every partition has the pin yet: {error.detail}") from None
         if table.pins[name].timestamp < kept_since:
             await self.remove(name, deadline)
             raise collected(kept_since)
         return self._status(name, table.pins[name])
+
+    def _collected_before(self, kept: dict[DatabaseId, Timestamp]) -> Timestamp:
+        """Return the earliest time for a pin. A database that began later has lost nothing."""
+        bounds = [kept.get(0, 0)]
+        for database, kept_since in kept.items():
+            info, mode = self._databases.by_id(database), self._meta.for_database(database).mode()
+            if info is not None and kept_since > max(info.created_at, mode.begins):
+                bounds.append(kept_since)
+        return max(bounds)
 
     async def keep(self, name: str, timestamp: Timestamp | None, deadline: float) -> None:
         """Like :meth:`put`, but an existing pin moves only if ``timestamp`` is later."""
@@ -251,20 +263,32 @@ class Pins:
 
     # In the partitions.
 
-    async def hold(self, table: PinTable, deadline: float) -> Timestamp:
-        """Wait until every partition's log has ``table``; return the time since which all keep
-        history.
+    async def hold(
+        self, table: PinTable, deadline: float, databases: Sequence[DatabaseInfo] | None = None
+    ) -> dict[DatabaseId, Timestamp]:
+        """Wait until every partition of ``databases`` (default: all) has ``table`` in its log.
 
-        Every leader has responded by then, so this server's clock is above every write acknowledged
-        before the call.
+        Returns the time since which each database keeps history. Every leader has responded by
+        then, so this server's clock is above every write acknowledged before the call.
         """
+        if databases is None:
+            databases = self._databases.list()
+        kept_since = dict.fromkeys((info.id for info in databases), 0)
 
-        async def hold_at(group: GroupId) -> Timestamp:
-            return await self._router.call_leader(group, _HOLD, (group, table.pinned), deadline)
+        async def hold_at(database: DatabaseId, group: GroupId) -> None:
+            try:
+                kept = await self._router.call_leader(group, _HOLD, (group, table.pinned), deadline)
+            except KotobaError:
+                if not self._databases.was_dropped(database):
+                    raise
+            else:
+                kept_since[database] = max(kept_since[database], kept)
 
         try:
             async with asyncio.timeout_at(deadline + 0.1), asyncio.TaskGroup() as tasks:
-                answers = [tasks.create_task(hold_at(group)) for group in self._groups]
+                for info in databases:
+                    for group in info.partitions.groups:
+                        tasks.create_task(hold_at(info.id, group))
         except (ExceptionGroup, TimeoutError) as error:
             # Before Python 3.11.4, except* would regroup what it raises.
             errors = error.exceptions if isinstance(error, ExceptionGroup) else (error,)
@@ -272,7 +296,7 @@ class Pins:
                 raise
             late = OutcomeUnknown("not every partition responded in time")
             raise next((it for it in errors if isinstance(it, KotobaError)), late) from None
-        return max(answer.result() for answer in answers)
+        return kept_since
 
     async def _serve_hold(self, peer: NodeId, request: tuple[GroupId, Pinned]) -> Timestamp:
         group, wanted = request
@@ -297,7 +321,7 @@ class Pins:
         if self._meta.replica is None:
             return
         lowest = self._applied().pinned
-        for replica in (self._meta.replica, *self._router.local_replicas()):
+        for replica in list(self._router.host.replicas.values()):
             evaluation = replica.evaluation
             if evaluation is None or not replica.is_leader:
                 continue

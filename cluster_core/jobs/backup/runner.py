@@ -4,7 +4,7 @@ Each step starts from the job's stored state and ends with a command that change
 therefore be interrupted anywhere, and the next leader repeats it:
 
 1. *queued*: pin the current time.
-2. *starting*: wait until every partition has the pin, then take a timestamp and fix the span.
+2. *starting*: wait until every partition has the pin, then take a timestamp and fix the parts.
 3. *copying*: write ``job.json``, check that every server sees it, copy, write ``backup.json``.
 """
 
@@ -12,20 +12,30 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
+from itertools import islice
 from typing import Final, TypeVar
 
 from cluster_core.catalog.credentials import ApiKey, Credentials
+from cluster_core.catalog.databases import Databases
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.supervision import is_crash, report_failure
 from cluster_core.common.types import Timestamp, name_of
-from cluster_core.errors import BackupDamaged, HistoryLost, KotobaError, OutcomeUnknown, RetryError
+from cluster_core.errors import (
+    BackupDamaged,
+    HistoryLost,
+    KotobaError,
+    NotFound,
+    OutcomeUnknown,
+    RetryError,
+)
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, is_constraint
-from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
+from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span, combined
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, BackupCopier, RetryBudget
@@ -33,6 +43,7 @@ from cluster_core.jobs.backup.job_table import JobTable, PartitionProgress
 from cluster_core.jobs.backup.jobs import Backup, BackupJob
 from cluster_core.jobs.backup.pins import Pins, collected
 from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest
+from cluster_core.jobs.backup.sources import Part, Source, is_intact, online
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router
 
@@ -51,6 +62,7 @@ class RunnerContext:
     """The dependencies shared by all backup runners of a server."""
 
     cluster_id: str
+    databases: Databases
     table: JobTable
     pins: Pins
     reading: SegmentReader
@@ -82,8 +94,6 @@ class BackupRunner:
     async def _advance(self, job: BackupJob, backup: Backup) -> None:
         node = self._context.router.node_id
         try:
-            if self._led.mode.name == "restoring":
-                raise HistoryLost("the cluster is being restored")
             if backup.span is not None and backup.span.cluster != self._context.cluster_id:
                 raise HistoryLost("the cluster was recovered from a loss meanwhile")
             repository = BackupRepository(self._context.targets.open(job.target))
@@ -124,23 +134,45 @@ class BackupRunner:
 
     async def _plan(self, job: BackupJob, backup: Backup, repository: BackupRepository) -> None:
         context = self._context
-        kept_since = await context.pins.hold(context.pins.newest(self._led), self._deadline())
-        # After a restore, the meta group opens before the partitions do.
-        kept_since = max(kept_since, self._led.mode.begins)
-        if backup.after is not None and backup.after < kept_since:
-            raise collected(kept_since)
+        pinned = online(context.databases, self._led, job.databases)
+        kept = await context.pins.hold(context.pins.newest(self._led), self._deadline(), pinned)
         chain = job.chain
-        may_go_on = (
+        has_base = (
             chain is not None
-            and chain.last.upto >= kept_since
             and await _has(repository, chain.last)
             and await _has(repository, chain.full)
         )
-        await self._change(
-            lambda job, now: job.noted(detail=None).planned(
-                context.cluster_id, now, may_go_on=may_go_on
+
+        def plan(job: BackupJob, now: Timestamp) -> BackupJob:
+            sources = self._sources(job, kept)
+            if backup.after is not None:
+                _require_history(sources, backup.after)
+            kept_since = max((one.kept_since for one in sources if not one.info.id), default=0)
+            may_go_on = has_base and chain is not None and chain.last.upto >= kept_since
+            return job.noted(detail=None).planned(
+                context.cluster_id, now, sources, may_go_on=may_go_on
             )
-        )
+
+        await self._change(plan)
+
+    def _sources(self, job: BackupJob, kept: dict[int, Timestamp]) -> list[Source]:
+        """List the databases as of now.
+
+        One that came online while the others took the pin has had no time to lose history.
+        After a restore, the meta group opens before the partitions do.
+        """
+        sources = [
+            Source(info, max(kept.get(info.id, 0), self._led.for_database(info.id).mode.begins))
+            for info in online(self._context.databases, self._led, job.databases)
+        ]
+        if not sources:
+            raise self._nothing_left(job.databases)
+        return sources
+
+    def _nothing_left(self, names: Sequence[str]) -> KotobaError:
+        if names and self._context.databases.default.name not in names:
+            return NotFound("every database of this backup was dropped or is being restored")
+        return HistoryLost("the cluster is being restored")
 
     # Copying.
 
@@ -152,9 +184,11 @@ class BackupRunner:
         """
         patience = RetryBudget(self._patience_s if backup.rows or backup.partitions_done else 0)
         await self._with_retries(patience, lambda: self._begin(job, span, repository))
-        copied = await self._copy(job, span)
+        default = self._context.databases.default
+        parts = backup.parts or (Source(default, 0).part(span.after, span.upto),)
+        copied = await self._copy(job, span, parts)
         return await self._with_retries(
-            RetryBudget(self._patience_s), lambda: self._end(copied, repository)
+            RetryBudget(self._patience_s), lambda: self._end(parts, copied, repository)
         )
 
     async def _with_retries(self, patience: RetryBudget, act: Callable[[], Awaitable[_T]]) -> _T:
@@ -174,11 +208,21 @@ class BackupRunner:
             with suppress(RetryError, OutcomeUnknown):  # it checks before its first write
                 await reading.ask(node, look, within(STEP_S))
 
-    async def _copy(self, job: BackupJob, span: Span) -> list[PartitionProgress]:
+    async def _copy(
+        self, job: BackupJob, span: Span, parts: Sequence[Part]
+    ) -> list[PartitionProgress]:
         context = self._context
-        noted = context.table.copied(self._led, self._id, span)
+        count = sum(part.partition_count for part in parts)
+        noted = context.table.copied(self._led, self._id, span, count)
         copying = BackupCopier(
-            context.reading, context.router, job, span, [*noted], self._patience_s
+            context.reading,
+            context.router,
+            job,
+            span,
+            parts,
+            [*noted],
+            is_intact=partial(is_intact, context.databases, self._led),
+            patience_s=self._patience_s,
         )
         work = asyncio.ensure_future(copying.run())
         try:
@@ -208,25 +252,38 @@ class BackupRunner:
         new = {partition: one for partition, one in enumerate(copied) if one != noted[partition]}
         await self._context.table.change(self._led, self._id, change, new)
 
-    async def _end(self, copied: list[PartitionProgress], repository: BackupRepository) -> Manifest:
+    async def _end(
+        self, parts: Sequence[Part], copied: list[PartitionProgress], repository: BackupRepository
+    ) -> Manifest:
         """Write the manifest. If a previous leader already wrote one, that manifest stands."""
         span = copied[0].span
         manifest = await repository.manifest(span.folder)
         if manifest is None:
             credentials = await self._context.credentials(self._deadline())
-            manifest = Manifest(
-                span=span,
-                partition_count=len(copied),
-                pages=tuple(page for one in copied for page in one.pages),
-                sums=tuple(int.from_bytes(one.sum, "big") for one in copied),
-                rows=sum(one.rows for one in copied),
-                size=sum(one.size for one in copied),
-                indexes=_indexes(self._led, span.upto),
-                api_keys=tuple(map(_archived, credentials.keys)),
-                accounts=credentials.accounts,
-            )
+            finished = [
+                _manifest_of(part, progress, self._led.for_database(part.database))
+                for part, progress in self._finished(parts, copied)
+            ]
+            if not finished:
+                raise self._nothing_left([part.name for part in parts])
+            api_keys = tuple(map(_archived, credentials.keys))
+            manifest = combined(span, finished, api_keys, credentials.accounts)
             await repository.finish(manifest)
         return manifest
+
+    def _finished(
+        self, parts: Sequence[Part], copied: list[PartitionProgress]
+    ) -> list[tuple[Part, list[PartitionProgress]]]:
+        """Pair the parts with their progress, without the databases that the backup leaves out."""
+        remaining = iter(copied)
+        paired = [(part, list(islice(remaining, part.partition_count))) for part in parts]
+        left_out = {
+            part.database
+            for part, progress in paired
+            if any(partition.position is not None for partition in progress)
+            or not is_intact(self._context.databases, self._led, part)
+        }
+        return [(part, progress) for part, progress in paired if part.database not in left_out]
 
     @property
     def _patience_s(self) -> float:
@@ -234,6 +291,25 @@ class BackupRunner:
 
     def _deadline(self) -> float:
         return in_ms(self._context.config.limits.timeout_ms)
+
+
+def _require_history(sources: Sequence[Source], after: Timestamp) -> None:
+    for source in sources:
+        if source.info.created_at <= after < source.kept_since:
+            raise collected(source.kept_since)
+
+
+def _manifest_of(part: Part, copied: list[PartitionProgress], catalog: Evaluation) -> Manifest:
+    return Manifest(
+        database=part.name,
+        span=Span(copied[0].span.cluster, part.after, part.upto),
+        partition_count=part.partition_count,
+        pages=tuple(page for partition in copied for page in partition.pages),
+        sums=tuple(int.from_bytes(partition.sum, "big") for partition in copied),
+        rows=sum(partition.rows for partition in copied),
+        size=sum(partition.size for partition in copied),
+        indexes=_indexes(catalog, part.upto),
+    )
 
 
 async def _has(repository: BackupRepository, span: Span) -> bool:

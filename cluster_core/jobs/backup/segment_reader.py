@@ -15,11 +15,14 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import replace
 
+from cluster_core.catalog.database_table import DatabaseId
+from cluster_core.catalog.databases import Databases
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import TIMESTAMP_MAX
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
-from cluster_core.common.types import Digest, NodeId, Partition, name_of
+from cluster_core.common.types import Digest, GroupId, NodeId, Partition, name_of
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -74,6 +77,9 @@ class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
     position: _Position = b""
     until: _Position | None = None
     by_time: bool = False
+    database: DatabaseId = 0
+    stored_in: Span | None = None
+    """The backup, if ``span`` is that of one of its parts."""
 
     def __post_init__(self) -> None:
         if not all(0 <= one < TIMESTAMP_MAX for one in (self.span.after or 0, self.span.upto)):
@@ -114,6 +120,7 @@ class SegmentReader:
     def __init__(
         self,
         router: Router,
+        databases: Databases,
         closed: ClosedTimestamps,
         engine: Engine,
         targets: Targets,
@@ -121,6 +128,7 @@ class SegmentReader:
         steady_s: Callable[[], float],
     ) -> None:
         self._router = router
+        self._databases = databases
         self._closed = closed
         self._engine = engine
         self._targets = targets
@@ -129,9 +137,21 @@ class SegmentReader:
         self._states: dict[str, _TargetState] = {}
         router.rpc.serve(_STEP, self._serve)
 
-    def readers(self, partition: int) -> list[NodeId]:
-        """Return the reachable servers that should have a replica of the partition."""
-        reached, group = self.nodes(), self._router.partitions.groups[partition]
+    def group_of(self, step: SegmentRequest) -> GroupId:
+        """Return the group that ``step`` reads. Raises Unavailable."""
+        return self._partitions_of(step).groups[step.partition]
+
+    def _partitions_of(self, step: SegmentRequest) -> Partitions:
+        """Requests name the database, since the group numbers of a dropped one are reused."""
+        info = self._databases.by_id(step.database)
+        if info is None or step.partition >= info.partitions.count:
+            node = name_of(self._router.node_id)
+            raise Unavailable(f"{node} knows no such database or partition")
+        return info.partitions
+
+    def readers(self, group: GroupId) -> list[NodeId]:
+        """Return the reachable servers that should have a replica of ``group``."""
+        reached = self.nodes()
         return [node for node in self._router.tables[group].nodes if node in reached]
 
     def nodes(self) -> list[NodeId]:
@@ -162,11 +182,11 @@ class SegmentReader:
         return await self._take(step)
 
     async def _take(self, step: SegmentRequest) -> SegmentResult:
-        state = self._state_of(step.target)
+        state, backup = self._state_of(step.target), step.stored_in or step.span
         try:
-            if step.wanted in ("look", "write") and state.repository and state.shared != step.span:
-                await state.repository.require_shared(step.span)
-                state.shared = step.span
+            if step.wanted in ("look", "write") and state.repository and state.shared != backup:
+                await state.repository.require_shared(backup)
+                state.shared = backup
             if step.wanted == "look":
                 return SegmentResult()
             async with state.room:
@@ -196,7 +216,7 @@ class SegmentReader:
             )
         if not page or state.repository is None:
             return SegmentResult(total, position)
-        await state.repository.put_page(step.span, name, packed)
+        await state.repository.put_page(step.stored_in or step.span, name, packed)
         return SegmentResult(total, position, name, len(page.rows), len(packed))
 
     async def _sum(self, step: SegmentRequest, state: _TargetState) -> SegmentResult:
@@ -218,7 +238,7 @@ class SegmentReader:
         replica = await self._closed_replica(step)
         recent_ms = self._config.replication.dedupe_retention_ms
         scanning = BackupScanner(
-            self._engine, self._router.partitions, step.partition, step.span, recent_ms
+            self._engine, self._partitions_of(step), step.partition, step.span, recent_ms
         )
         found = (
             scanning.rows(step.position, step.until)
@@ -231,12 +251,9 @@ class SegmentReader:
             _require_kept(replica, step.span)  # also explains an error about a missing version
 
     async def _closed_replica(self, step: SegmentRequest) -> Replica:
-        groups, loop = self._router.partitions.groups, asyncio.get_running_loop()
-        if step.partition >= len(groups):
-            raise Unavailable(f"there is no partition {step.partition}")
-        group = groups[step.partition]
-        deadline = within(CLOSED_WITHIN_S)
+        loop, deadline = asyncio.get_running_loop(), within(CLOSED_WITHIN_S)
         while True:
+            group = self.group_of(step)
             replica = self._router.host.replicas.get(group)
             if replica is None or not replica.has_joined:
                 node = name_of(self._router.node_id)

@@ -1,7 +1,9 @@
-"""Ingest for restore and bulk load: fills an empty cluster through its Raft logs.
+"""Ingest for restore and bulk load: fills an empty database through its Raft logs.
 
 - ``job.py``: the job's state in the meta group, and its counters.
 - ``restores.py``: operator and client requests.
+- ``planning.py``: the job that restores a backup chain.
+- ``new_databases.py``: the databases that a restore creates.
 - ``driver.py``: the meta leader advances the job.
 - ``segment_loader.py``: any server converts a segment to keys.
 - ``batch_encoder.py``: the vectorized fast path for most rows.

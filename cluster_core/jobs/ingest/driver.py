@@ -19,11 +19,12 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import Credentials
+from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.indexes import declare_in, drop_in
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import Ticker, within
+from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.types import Digest
 from cluster_core.errors import (
     AlreadyExists,
     BackupDamaged,
@@ -35,10 +36,10 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.graph.model.blocks import digest_of
-from cluster_core.jobs.archive.chains import Chain, sums_of
-from cluster_core.jobs.archive.manifests import Manifest, Span
-from cluster_core.jobs.archive.repository import BackupRepository
+from cluster_core.jobs.archive.chains import sums_of
+from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.ingest.chain_cache import ChainCache
 from cluster_core.jobs.ingest.job import (
     JOB,
     IngestJob,
@@ -48,13 +49,14 @@ from cluster_core.jobs.ingest.job import (
     sum_bytes,
 )
 from cluster_core.jobs.ingest.key_buffer import PAGES_GATHERED
+from cluster_core.jobs.ingest.new_databases import NewDatabases
 from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mode import Mode
 
-__all__ = ["IngestDriver", "chain_in", "give_up"]
+__all__ = ["IngestDriver", "give_up"]
 
 log = logging.getLogger("kotoba.restore")
 
@@ -69,9 +71,6 @@ RETRY_S: Final = 2.0
 PASSING_S: Final = 10.0
 """A transient error is reported once it has recurred for this long."""
 
-LISTED_S: Final = 60.0
-"""The lifetime of the cached backup list. A target may have thousands of manifests."""
-
 WORKS_PER_NODE: Final = 6
 """Concurrent partitions per server, so that each has work while others wait for disks, wherever the
 leaders are.
@@ -81,15 +80,6 @@ _PASSING: Final = (NoLeader, OutcomeUnknown, Unavailable, Conflict)
 
 _Decide = Callable[[IngestJob, Evaluation, Draft], IngestJob]
 """Returns the job's next state, and adds any writes that must share its log entry."""
-
-
-async def chain_in(
-    targets: Targets, target: str, cluster: str | None, as_of: Timestamp | None
-) -> Chain:
-    """Find the backup chain that covers ``as_of``, or raise an error that says why there is
-    none.
-    """
-    return await BackupRepository(targets.open(target)).chain(cluster, as_of)
 
 
 def give_up(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
@@ -112,6 +102,7 @@ class IngestDriver:
         pages: SegmentLoader,
         checking: IngestVerifier,
         *,
+        new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
         clock: HybridClock,
@@ -122,13 +113,12 @@ class IngestDriver:
         self._groups = partitions.partitions.groups
         self._pages = pages
         self._checking = checking
-        self._targets = targets
+        self._new = new_databases
+        self._chains = ChainCache(targets)
         self._credentials = credentials
         self._clock = clock
         self._on_change = on_change
         self._seen: tuple[int, IngestJob | None] = (-1, None)
-        self._listed: tuple[int, float, tuple[Manifest, ...]] = (0, 0.0, ())
-        """The cached backup list, with its turn and expiry time."""
 
     def applied(self) -> IngestJob | None:
         """Return the latest job that this server has applied."""
@@ -188,8 +178,13 @@ class IngestDriver:
                 await self._decide(job, self._open)
             case "opening":
                 await self._partitions.enter(mode)
+                is_own = job.owns_database and not job.part_of
+                await self._new.publish([self._meta.database] if is_own else job.others.created)
                 await self._decide(job, self._finish)
+            case "emptying" if job.owns_database:
+                await self._new.discard([self._meta.database])
             case "emptying":
+                await self._new.discard(job.others.created)
                 await self._partitions.enter(mode, empties=True, forgets=job.is_loaded)
                 await self._note(job, replace(job, state="given_up"))
 
@@ -232,27 +227,27 @@ class IngestDriver:
             await self._note(job, replace(job, state="loading", is_loaded=True, problem=""))
 
     async def _load(self, job: IngestJob) -> None:
-        backups = await self._backups_of(job)
-        chain = digest_of(" ".join(backup.span.folder for backup in backups).encode())
-        pages = [(backup.span, name) for backup in backups for name in backup.pages]
-        if chain != job.chain:
+        is_of_cluster = job.part_of or not job.archived
+        chain = await (self._new.chains if is_of_cluster else self._chains).of(job)
+        if job.others.done < len(job.others.names):
+            await self._new.advance(job, chain)
+            return
+        is_absent = not job.archived and DEFAULT_NAME not in chain.databases()
+        backups = () if is_absent else chain.of(job.archived or DEFAULT_NAME).backups
+        digest = digest_of(" ".join(backup.span.folder for backup in backups).encode())
+        pages = [(backup, name) for backup in backups for name in backup.pages]
+        if digest != job.chain:
             total = sum_bytes(sum(sums_of(backups)))
             restarted = replace(
-                job, chain=chain, total=total, done=0, count=len(pages), tally=Tally()
+                job, chain=digest, total=total, done=0, count=len(pages), tally=Tally()
             )
-            job = await self._note(job, replace(restarted, base=backups[0].span.upto))
+            job = await self._note(job, replace(restarted, base=chain.backups[0].span.upto))
         job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
         await self._note(job, replace(job, state="checking", done=0, count=len(self._groups)))
 
-    async def _backups_of(self, job: IngestJob) -> tuple[Manifest, ...]:
-        turn, until, backups = self._listed
-        if turn != job.turn or asyncio.get_running_loop().time() > until:
-            repository = BackupRepository(self._targets.open(job.target))
-            backups = (await repository.chain(job.cluster, job.as_of, job.base)).backups
-            self._listed = (job.turn, within(LISTED_S), backups)
-        return backups
-
-    async def _fetch(self, job: IngestJob, pages: list[tuple[Span, Digest]], number: int) -> Tally:
+    async def _fetch(
+        self, job: IngestJob, pages: list[tuple[Manifest, Digest]], number: int
+    ) -> Tally:
         try:
             return await self._pages.fetch(job, *pages[number], number)
         except BackupDamaged as error:
@@ -267,8 +262,8 @@ class IngestDriver:
             lambda number: self._checking.walk(job, self._groups[number]),
             WORKS_PER_NODE * len(self._pages.nodes),
         )
-        differences = job.tally.differences(job.total)
-        state = "differs" if differences else "waiting"
+        differences = job.tally.differences(job.total) or job.others.differences
+        state = "differs" if differences and not job.part_of else "waiting"  # the whole reports it
         await self._note(job, replace(job, state=state, problem=differences))
 
     async def _work_off(
@@ -306,14 +301,18 @@ class IngestDriver:
         return await note()
 
     def _open(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
-        """Open the cluster.
+        """Open the database.
 
         This entry's timestamp is above every closed timestamp: each partition has responded since
         entering restore mode, and has closed nothing since.
         """
         mode = evaluation.mode
-        gap = job.as_of, draft.timestamp
-        draft.enter(mode.copied(job.as_of, job.source) if job.source else mode.restored(gap))
+        if job.source:
+            draft.enter(mode.copied(job.as_of, job.source))
+        elif job.is_copy:
+            draft.enter(mode.filled(draft.timestamp))
+        else:
+            draft.enter(mode.restored((job.as_of, draft.timestamp)))
         for index in job.tally.duplicates:  # a normal backfill reports the offending entities
             conflicted = evaluation.definitions[index]
             drop_in(draft, conflicted)

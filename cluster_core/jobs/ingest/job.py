@@ -9,6 +9,9 @@
 
 Every step is idempotent, on any leader. Keys end in their version's timestamp and garbage
 collection is suspended, so neither the order nor the number of attempts affects what is stored.
+
+Each database has its own job. To restore a cluster, the job of ``neo4j`` begins ``loading`` by
+running one *part* job for each other database (``new_databases.py``).
 """
 
 from __future__ import annotations
@@ -18,13 +21,24 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey
+from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import RestoreState, RestoreStatus
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.archive.rows import added
+from cluster_core.replication.evaluation import Evaluation
 
-__all__ = ["JOB", "IngestJob", "Tally", "decode_job", "encode_job", "sum_bytes"]
+__all__ = [
+    "JOB",
+    "IngestJob",
+    "OtherDatabases",
+    "Tally",
+    "decode_job",
+    "encode_job",
+    "newest_job",
+    "sum_bytes",
+]
 
 JOB: Final = b"restore"
 """The name of the state key that holds a database's latest job."""
@@ -81,6 +95,26 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
         return "; ".join(what for what, differs in found.items() if differs)
 
 
+class OtherDatabases(msgspec.Struct, array_like=True, frozen=True):
+    """The databases besides ``neo4j`` in the restore of a cluster."""
+
+    names: tuple[str, ...] = ()
+    keeps_keys: bool = False
+    wait_until: Timestamp = 0
+    """Both as in :class:`IngestJob`."""
+    created: tuple[DatabaseId, ...] = ()
+    """The databases that were created for the first of ``names``."""
+    running: tuple[DatabaseId, ...] = ()
+    """Those of ``created`` whose jobs are not in ``tally`` yet."""
+    tally: Tally = Tally()
+    differences: str = ""
+    """How the first database that failed its verification differs from its backup."""
+
+    @property
+    def done(self) -> int:
+        return len(self.created) - len(self.running)
+
+
 class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """The replicated state of a restore, a bulk load or the initial copy of a standby."""
 
@@ -124,6 +158,15 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """
     accounts: Accounts = NO_ACCOUNTS
     """The users, roles and limited keys to add with ``api_keys``."""
+    archived: str = ""
+    """The name of the database in the backups. It is empty in the restore of a cluster."""
+    is_copy: bool = False
+    """True if no client has seen this graph under this database's name."""
+    owns_database: bool = False
+    """True if the database was created for the job, and is dropped if that is given up."""
+    part_of: int = 0
+    """For a part job: the turn of the job of ``neo4j``."""
+    others: OtherDatabases = OtherDatabases()
 
     @property
     def is_over(self) -> bool:
@@ -137,10 +180,12 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     @property
     def opens_at(self) -> Timestamp:
         """The earliest time to open: new writes must be later than everything restored."""
-        return max(self.as_of, self.wait_until if self.tally.request_keys else 0)
+        waits = (it.wait_until for it in (self, self.others) if it.tally.request_keys)
+        return max([self.as_of, *waits])
 
     def status(self) -> RestoreStatus:
         api_keys = (*self.api_keys, *(limited.key for limited in self.accounts.limited_keys))
+        tally = self.tally + self.others.tally
         return RestoreStatus(
             state=self.state,
             target=self.target or None,
@@ -150,15 +195,24 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
             began_at=rfc3339(self.began),
             done=self.done,
             count=self.count,
-            rows=self.tally.rows,
-            nodes=self.tally.vertices,
-            edges=self.tally.edges,
+            rows=tally.rows,
+            nodes=tally.vertices,
+            edges=tally.edges,
             opens_at=rfc3339(self.opens_at) if self.state == "waiting" else None,
             api_keys=[f"{key.id} {key.name} ({key.role})" for key in api_keys]
             + [f"user {user.name} ({', '.join(user.roles)})" for user in self.accounts.users],
             problem=self.problem or None,
+            source_database=self.archived or None,
+            other_databases=list(self.others.names),
+            other_databases_done=self.others.done,
         )
 
 
 encode_job: Final = msgspec.msgpack.Encoder().encode
 decode_job: Final = msgspec.msgpack.Decoder(IngestJob).decode
+
+
+def newest_job(evaluation: Evaluation) -> IngestJob | None:
+    """Return the latest job of the evaluation's database, applied or in flight."""
+    value = evaluation.plain(evaluation.state_key(JOB))
+    return None if value is None else decode_job(value)

@@ -117,6 +117,7 @@ class IngestPartitions:
         self.serve = router.rpc.serve
         self._router = router
         self._clock = clock
+        self._noun = "database" if router.database else "cluster"
         self._groups = router.partitions.groups
         self._under_way: defaultdict[NodeId | None, ByteBudget] = defaultdict(
             partial(ByteBudget, BYTES_UNDER_WAY_MAX)
@@ -160,7 +161,7 @@ class IngestPartitions:
         )
 
     async def _serve_empty(self, peer: NodeId, group: GroupId) -> None:
-        _require_empty(*self._router.leading(group))
+        _require_empty(*self._router.leading(group), self._noun)
 
     async def _serve_enter(self, peer: NodeId, request: _Enter) -> None:
         replica, evaluation = self._router.leading(request.group)
@@ -169,7 +170,7 @@ class IngestPartitions:
             return
         tables: tuple[bytes, ...] = ()
         if request.mode.name == "restoring":
-            _require_empty(replica, evaluation)
+            _require_empty(replica, evaluation, self._noun)
             tables = _GRAPH  # uncollected tombstones on followers would hide restored rows
         elif request.empties and evaluation.mode.name == "restoring":
             tables = (*_GRAPH, *_REQUESTS) if request.forgets else _GRAPH
@@ -278,14 +279,14 @@ class IngestPartitions:
         return sorted(duplicates)
 
 
-def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
+def _require_empty(replica: Replica, evaluation: Evaluation, noun: str) -> None:
     """Deletions count as data too, since earlier versions can still be read."""
     if evaluation.is_writing or any(
         next(replica.scan(table), None) for table in (keys.ENTITY, keys.UNIQUE)
     ):
         raise AlreadyExists(
-            "this cluster has nodes, or the history of some that were deleted: only an empty "
-            "cluster can be restored or bulk-loaded, so create a new one"
+            f"this {noun} has nodes, or the history of some that were deleted: only an empty "
+            "database can be restored or bulk-loaded, so use a new database or cluster"
         )
 
 

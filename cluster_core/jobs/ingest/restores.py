@@ -7,59 +7,53 @@ retry after a lost response.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.credential_table import CredentialTable
-from cluster_core.catalog.credentials import NO_ACCOUNTS, ApiKey, id_of
-from cluster_core.catalog.indexes import path_of, require_kinds, require_room_for
+from cluster_core.catalog.indexes import require_kinds, require_room_for
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
+from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.status import Obstacle, RestoreStatus
 from cluster_core.common.types import Digest, NodeId, Timestamp
 from cluster_core.errors import (
-    AlreadyExists,
-    BackupDamaged,
     InvalidRequest,
     KotobaError,
     NotFound,
     Unavailable,
 )
 from cluster_core.graph.indexes.definitions import (
-    IndexDefinition,
-    IndexState,
-    is_extended_constraint,
     target_of,
 )
 from cluster_core.graph.model.values import invalid
-from cluster_core.jobs.archive.chains import Chain
-from cluster_core.jobs.archive.manifests import ArchivedKey
-from cluster_core.jobs.archive.targets import Targets, canonical
-from cluster_core.jobs.ingest.driver import IngestDriver, chain_in, give_up
-from cluster_core.jobs.ingest.job import JOB, IngestJob, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.ingest.driver import IngestDriver, give_up
+from cluster_core.jobs.ingest.job import (
+    JOB,
+    IngestJob,
+    encode_job,
+    newest_job,
+    sum_bytes,
+)
+from cluster_core.jobs.ingest.new_databases import NewDatabases
 from cluster_core.jobs.ingest.partitions import IngestPartitions
+from cluster_core.jobs.ingest.planning import RestoreRequest, begun
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.router import Router, confirm
 
-__all__ = ["INITIAL_PATTERN", "Restores", "begun", "given_up", "newest_job"]
+__all__ = ["INITIAL_PATTERN", "Restores", "given_up"]
 
 INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
 
-JOB_BYTES_MAX: Final = 1 << 20
-"""The job is written to the meta log every second. A thousand API keys take a sixth of this."""
-
-INDEX_BYTES_MAX: Final = 256
-"""The job may be larger by this much for each index, which typically takes 60 bytes."""
-
-_NEVER: Final = "this cluster was never restored"
+_NEVER: Final = "there has been no restore or bulk load"
 
 
 class _RestoreCommand(msgspec.Struct, array_like=True, frozen=True):
@@ -76,7 +70,7 @@ _CHANGE: Final = Method("restore.change", _RestoreCommand, IngestJob)
 
 
 class Restores:
-    """The restore and bulk load service of a server. Composes the parts of this package."""
+    """The restore and bulk load service of a database. Composes the parts of this package."""
 
     def __init__(
         self,
@@ -86,6 +80,8 @@ class Restores:
         clock: HybridClock,
         config: ClusterConfig,
         *,
+        name: str,
+        new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
         on_change: Callable[[IngestJob], None],
@@ -93,10 +89,9 @@ class Restores:
         self._meta = meta
         self._cluster_version = router.cluster_version
         self._partition_count = router.partitions.count
-        self._clock = clock
         self._config = config
-        self._targets = targets
-        self._credentials = credentials
+        self._name = name
+        self._new = new_databases
         self.partitions = IngestPartitions(router, clock)
         self.pages = SegmentLoader(self.partitions, router.rpc, targets, config)
         self.driver = IngestDriver(
@@ -104,6 +99,7 @@ class Restores:
             self.partitions,
             self.pages,
             IngestVerifier(self.partitions, engine),
+            new_databases=new_databases,
             targets=targets,
             credentials=credentials,
             clock=clock,
@@ -123,76 +119,35 @@ class Restores:
         as_of: Timestamp | None,
         with_keys: bool,
         forget_keys: bool,
+        archived: str | None,
         deadline: Callable[[], float],
     ) -> RestoreStatus:
-        """Start a restore. ``deadline`` is called after the target, which may be slow, responds."""
-        chain = await chain_in(self._targets, target, cluster, as_of)
-        self._require_fit(chain)
-        last = chain.backups[-1]
-        if with_keys and last.accounts != NO_ACCOUNTS:
-            self._credentials.require_accounts()
-        is_alike = last.partition_count == self._partition_count
-        is_open = self._credentials.principals(may_be_old=True).is_open
-        are_found = is_alike and (with_keys if last.api_keys or last.accounts.users else is_open)
-        expire = chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
-        job = IngestJob(
-            as_of=chain.as_of,
-            target=canonical(target),
-            cluster=last.span.cluster,
-            indexes=tuple(
-                IndexDefinition(
-                    0,
-                    one.label,
-                    one.property,
-                    IndexState.BUILDING,
-                    0,
-                    one.unique,
-                    one.name,
-                    one.for_relationships,
-                    kind=one.kind,
-                    composite=one.composite,
-                    property_type=one.property_type,
-                    search=one.search,
-                )
-                for one in last.indexes
-            ),
-            api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
-            accounts=last.accounts if with_keys else NO_ACCOUNTS,
-            keeps_keys=is_alike and not forget_keys,
-            wait_until=0 if are_found or forget_keys else expire,
-        )
-        for_indexes = INDEX_BYTES_MAX * min(len(job.indexes), self._config.limits.indexes_max)
-        if len(encode_job(job)) > JOB_BYTES_MAX + for_indexes:
-            raise BackupDamaged(
-                "backup.json names more indexes or API keys than a cluster can have"
-            )
-        return await self._begin(job, deadline())
+        """Start restoring the database ``archived`` into this one, or else the whole cluster.
 
-    def _require_fit(self, chain: Chain) -> None:
-        had, has = chain.backups[-1].partition_count, self._partition_count
-        if has % had:
-            raise InvalidRequest(
-                f"the backup has {had} partitions and this cluster has {has}: create a cluster "
-                f"with --partition-count {had}, or a multiple of it"
-            )
-        if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
-            raise InvalidRequest(
-                f"the backup is from {rfc3339(chain.as_of)}, which is in the future: correct the "
-                "clocks of this cluster"
-            )
+        ``deadline`` is called after the target, which may be slow, responds.
+        """
+        request = RestoreRequest(target, cluster, as_of, forget_keys)
+        planner, count = self._new.planner, self._partition_count
+        if archived is None:
+            job = await planner.of_cluster(request, count, with_keys=with_keys)
+        else:
+            job, _ = await planner.of_database(request, archived, self._name, count)
+        return await self._begin(job, deadline())
 
     async def load(self, initial: str, deadline: float) -> RestoreStatus:
         """Start a bulk load."""
         if not re.fullmatch(INITIAL_PATTERN, initial):
             why = "must be 1 to 64 letters, digits, dots, hyphens or underscores"
             raise invalid([{"where": "initial", "why": why}])
-        return await self._begin(IngestJob(as_of=0, initial=initial), deadline)
+        return await self._begin(
+            IngestJob(as_of=0, initial=initial, is_copy=bool(self._meta.database)), deadline
+        )
 
     async def _begin(self, job: IngestJob, deadline: float) -> RestoreStatus:
         return (await self._meta.ask(_BEGIN, job, deadline)).status()
 
     async def _serve_begin(self, peer: NodeId, request: IngestJob) -> IngestJob:
-        """Check emptiness first, so that a cluster in use never starts refusing writes."""
+        """Check emptiness first, so that a database in use never starts refusing writes."""
         if request.indexes:
             indexes = (*self._meta.leading()[1].definitions.values(), *request.indexes)
             count = len(set(map(target_of, indexes)))
@@ -200,6 +155,7 @@ class Restores:
             require_room_for(count, self._config.limits, self._cluster_version())
         before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:
+            self._new.require_free(request.others.names)
             await self.partitions.require_empty()
         return await self._change(lambda *seen: begun(request, *seen))
 
@@ -271,49 +227,6 @@ class Restores:
         return job
 
 
-def newest_job(evaluation: Evaluation) -> IngestJob | None:
-    value = evaluation.plain(evaluation.state_key(JOB))
-    return None if value is None else decode_job(value)
-
-
-def begun(
-    asked: IngestJob, before: IngestJob | None, evaluation: Evaluation, draft: Draft
-) -> IngestJob:
-    if before is not None and not before.is_over:
-        is_same = (before.target, before.initial) == (asked.target, asked.initial)
-        if is_same and asked.as_of in (0, before.as_of) and before.state != "emptying":
-            return before
-        raise AlreadyExists(
-            "another restore is under way: kotoba restore --watch shows it, --give-up ends it"
-        )
-    if evaluation.mode.name != "open":
-        raise evaluation.mode.refusal()
-    alive = [one for one in evaluation.definitions.values() if one.state < IndexState.DROPPING]
-    _require_compatible(alive, asked.indexes)
-    if asked.initial and any(map(is_extended_constraint, alive)):
-        raise InvalidRequest(
-            "a bulk load enforces no constraint but the uniqueness of nodes: create the other "
-            "constraints after the load, or import without --bulk"
-        )
-    mode, now = evaluation.mode.next("restoring"), draft.timestamp
-    draft.enter(mode)
-    return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
-
-
-def _require_compatible(
-    existing: Iterable[IndexDefinition], restored: Iterable[IndexDefinition]
-) -> None:
-    """Refuse a restore in which an existing constraint would displace a different one."""
-    rules = {target_of(one): (one.kind, one.property_type) for one in restored}
-    for one in existing:
-        rule = one.kind, one.property_type
-        if rules.get(target_of(one), rule) != rule:
-            raise InvalidRequest(
-                f"the backup has a different constraint on {path_of(one)}: drop the one of this "
-                "cluster, and restore again"
-            )
-
-
 def _forced(job: IngestJob, seen: Obstacle) -> IngestJob:
     """Force the job past the obstacle that the operator has seen, and no other."""
     if job.state != seen:
@@ -324,7 +237,7 @@ def _forced(job: IngestJob, seen: Obstacle) -> IngestJob:
         case "differs":
             return replace(job, state="waiting")
         case "waiting":
-            return replace(job, wait_until=0)
+            return replace(job, wait_until=0, others=replace(job.others, wait_until=0))
 
 
 def given_up(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
@@ -347,9 +260,3 @@ def _require_loading(job: IngestJob, initial: str) -> None:
         raise Unavailable("the cluster is preparing for the bulk load")
     if job.state != "loading":
         raise InvalidRequest(f"this bulk load accepts no more data: it is {job.state}")
-
-
-def _api_key(key: ArchivedKey) -> ApiKey:
-    digest, expires = bytes.fromhex(key.sha256), key.expires_at
-    until = None if expires is None else parse_timestamp(expires)
-    return ApiKey(id_of(digest), key.name, key.role, digest, parse_timestamp(key.created_at), until)

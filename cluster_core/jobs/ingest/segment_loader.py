@@ -25,7 +25,7 @@ from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.graph.model.point_gate import check_blocks_for_points
 from cluster_core.graph.requests.validation import check_size
-from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import (
     Row,
@@ -70,6 +70,7 @@ class _Fetch(msgspec.Struct, array_like=True, frozen=True):
     turn: int
     as_of: Timestamp
     keeps_keys: bool
+    stored_in: Span | None = None
 
 
 _LOAD: Final = Method("restore.page", _Fetch, Tally, cancellable=True)
@@ -135,12 +136,14 @@ class SegmentLoader:
         """The servers that share the work."""
         return sorted({self._rpc.node_id, *self._rpc.peers})
 
-    async def fetch(self, job: IngestJob, span: Span, name: Digest, number: int) -> Tally:
+    async def fetch(self, job: IngestJob, backup: Manifest, name: Digest, number: int) -> Tally:
         """Load a backup segment on a server chosen round-robin, falling back to the others.
 
         A server may be unable to reach the target. Raises BackupDamaged only if all report it.
         """
-        request = _Fetch(span, name, job.target, job.turn, job.as_of, job.keeps_keys)
+        request = _Fetch(
+            backup.span, name, job.target, job.turn, job.as_of, job.keeps_keys, backup.stored_in
+        )
         nodes, errors = self.nodes, []
         first = number % len(nodes)
         for node in nodes[first:] + nodes[:first]:
@@ -152,7 +155,7 @@ class SegmentLoader:
 
     async def _serve_page(self, peer: NodeId, request: _Fetch) -> Tally:
         repository = BackupRepository(self._targets.open(request.target))
-        page = await repository.page(request.span, request.name)
+        page = await repository.page(request.span, request.name, request.stored_in)
         return await self.load(page, request.turn, request.as_of, keeps_keys=request.keeps_keys)
 
     async def load(

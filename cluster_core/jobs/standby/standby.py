@@ -24,8 +24,9 @@ from cluster_core.common.status import STANDBY_PIN_PREFIX, FollowState, FollowSt
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound
 from cluster_core.jobs.backup.backups import Backups
-from cluster_core.jobs.ingest.job import JOB, IngestJob, encode_job
-from cluster_core.jobs.ingest.restores import Restores, begun, given_up, newest_job
+from cluster_core.jobs.ingest.job import JOB, IngestJob, encode_job, newest_job
+from cluster_core.jobs.ingest.planning import begun
+from cluster_core.jobs.ingest.restores import Restores, given_up
 from cluster_core.jobs.standby.changes import Changes
 from cluster_core.jobs.standby.driver import StandbyDriver
 from cluster_core.jobs.standby.initial_copy import InitialCopy

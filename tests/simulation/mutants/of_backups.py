@@ -62,7 +62,7 @@ def backs_up_unclosed_timestamps(patch: pytest.MonkeyPatch) -> None:
     async def at_once(
         self: segment_reader.SegmentReader, step: segment_reader.SegmentRequest
     ) -> Replica:
-        return self._router.host.replicas[self._router.partitions.groups[step.partition]]
+        return self._router.host.replicas[self.group_of(step)]
 
     patch.setattr(segment_reader.SegmentReader, "_closed_replica", at_once)
 

@@ -19,7 +19,8 @@ from kotoba_server.gateway.schemas.status import Pin
 
 __all__ = ["router"]
 
-BODY_BYTES_MAX: Final = 4 << 10
+BODY_BYTES_MAX: Final = 96 << 10
+"""Enough to name every database."""
 
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["backups"])
 
@@ -34,15 +35,15 @@ _Name = Annotated[str, Path(examples=["audit"])]
     response_model=backups.BackupJob,
     status_code=202,
     response_description="Accepted. The new backup is the first in `backups`.",
-    responses=problems(*BAD_BODY, "already_exists", "target_failed", *UNAVAILABLE),
+    responses=problems(*BAD_BODY, "already_exists", "not_found", "target_failed", *UNAVAILABLE),
 )
 async def back_up(
     request: Annotated[backups.BackupRequest, Body(openapi_examples=backups.BACKUP_EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """The cluster writes a consistent snapshot while writes continue. It contains every write
-    acknowledged before this request. The backup is incremental if the last one in the target can be
-    continued.
+    """The cluster writes a snapshot of all databases, or of chosen ones, at one timestamp while
+    writes continue. It contains every write acknowledged before this request. The backup is
+    incremental if the last one in the target can be continued.
 
     Returns 409 while another requested backup is unfinished. Returns 502, and creates no job, if a
     new target does not exist.
@@ -54,6 +55,7 @@ async def back_up(
         every_s=request.every_s,
         full_every_s=request.full_every_s,
         share=request.share,
+        databases=request.databases,
     )
     return to_fastapi(json_response(msgspec.to_builtins(job), status=202))
 
@@ -95,7 +97,7 @@ async def stop_backup_job(
     dependencies=[Depends(no_parameters)],
 )
 async def get_pins(database: ServedDatabase) -> Response:
-    """History is kept from the oldest pin onwards, regardless of the retention period."""
+    """Every database keeps history from the oldest pin onwards, regardless of the retention."""
     return to_fastapi(json_response({"pins": msgspec.to_builtins(await database.pins())}))
 
 

@@ -66,7 +66,11 @@ async def restore(
     request: Annotated[schemas.RestoreRequest, Body(openapi_examples=schemas.EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """The cluster must be empty, and its partition count must be the backup's or a multiple of it.
+    """Restores all databases. The cluster must be empty, and its partition count must be that of
+    the backup's `neo4j` or a multiple of it.
+
+    With `source_database`, or at the path of a database besides `neo4j`, restores only that
+    database while the others serve. It is created, or else must be empty.
 
     Reads and writes get 503 until the restore is `done`. The restore survives server failures.
     """
@@ -76,6 +80,8 @@ async def restore(
         as_of=None if request.as_of is None else parse_timestamp(request.as_of, where="as_of"),
         with_keys=request.with_keys,
         forget_keys=request.forget_keys,
+        source_database=request.source_database,
+        partition_count=request.partition_count,
     )
     return _respond(status)
 
@@ -101,7 +107,9 @@ async def get_restore(database: ServedDatabase) -> Response:
     dependencies=[Depends(no_parameters)],
 )
 async def give_up_restore(database: ServedDatabase) -> Response:
-    """Deletes the data restored so far and opens the cluster empty."""
+    """Deletes the data restored so far and opens the database empty. A database that the restore
+    has created is dropped.
+    """
     return _respond(await database.give_up_restore())
 
 
@@ -117,7 +125,7 @@ async def insist_on_restore(
     database: ServedDatabase,
 ) -> Response:
     """Overrides one obstacle. In state `damaged`, damaged segments are skipped. In `differs`, the
-    cluster opens with the data that it has. In `waiting`, idempotency records are discarded.
+    database opens with the data that it has. In `waiting`, idempotency records are discarded.
     """
     return _respond(await database.insist_on_restore(request.state))
 

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
+from cluster_core.catalog.databases import DATABASES_MAX
 from cluster_core.common import status
 from cluster_core.jobs.archive.targets import TARGET_BYTES_MAX
 from cluster_core.jobs.backup.jobs import EVERY_S_MAX
@@ -72,6 +73,13 @@ class BackupRequest(RequestModel):
             "initially 0.2."
         ),
     ] = None
+    databases: Annotated[
+        Annotated[list[str], Field(min_length=1, max_length=DATABASES_MAX)] | None,
+        Field(
+            description='The databases to back up, or `["*"]` for all. Null keeps the current '
+            "choice, initially all."
+        ),
+    ] = None
 
 
 BACKUP_EXAMPLES: Final[dict[str, Any]] = {
@@ -97,6 +105,7 @@ class BackupJob(ResponseModel):
     id: Annotated[str, Field(examples=["5f0c9a1e"])]
     next_at: InstantText | None
     upto: TimestampText | None
+    databases: list[str] | None = None
 
 
 class BackupJobsAnswer(ResponseModel):

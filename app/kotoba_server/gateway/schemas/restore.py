@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
+from cluster_core.catalog.databases import PARTITIONS_MAX
 from cluster_core.common import status
 from cluster_core.common.status import Obstacle
 from kotoba_server.gateway.schemas.derived import derived_from
@@ -65,6 +66,17 @@ class RestoreRequest(RequestModel):
             "the last hour may then be executed again."
         ),
     ] = False
+    source_database: Annotated[
+        Annotated[str, Field(max_length=63)] | None,
+        Field(
+            description="Restore only this database of the backups. Null means the database that "
+            "the path names, and for `neo4j` all databases."
+        ),
+    ] = None
+    partition_count: Annotated[
+        Annotated[int, Field(ge=1, le=PARTITIONS_MAX)] | None,
+        Field(description="For a database that the restore creates. Null means the backup's."),
+    ] = None
 
 
 class Insistence(RequestModel):
@@ -100,6 +112,9 @@ class Restore(ResponseModel):
     as_of: TimestampText
     began_at: InstantText
     opens_at: InstantText | None
+    source_database: str | None = None
+    other_databases: list[str] | None = None
+    other_databases_done: int | None = None
 
 
 EXAMPLES: Final[dict[str, Any]] = {

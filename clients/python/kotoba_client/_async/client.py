@@ -690,14 +690,19 @@ class AsyncClient:
         every_s: int | None = None,
         full_every_s: int | None = None,
         share: float | None = None,
+        databases: Sequence[str] | None = None,
     ) -> BackupJob:
         """Start a backup job, which repeats if ``every_s`` is given.
+
+        It covers all databases, unless this or an earlier request has chosen ``databases``.
 
         Returns once the job is accepted. The new backup is the first entry of ``backups``, and
         :meth:`backup_jobs` reports its progress.
         """
         schedule = {"every_s": every_s, "full_every_s": full_every_s}
-        body = {"target": target, "full": full, "share": share, **schedule}
+        body: dict[str, Any] = {"target": target, "full": full, "share": share, **schedule}
+        if databases is not None:  # an older server refuses the field
+            body["databases"] = list(databases)
         return await self._answer(_plain("POST", "/v1/backups", body), BackupJob)
 
     async def backup_jobs(self) -> list[BackupJob]:
@@ -714,14 +719,21 @@ class AsyncClient:
         cluster: str | None = None,
         with_keys: bool = False,
         forget_keys: bool = False,
+        source_database: str | None = None,
+        partition_count: int | None = None,
     ) -> Restore:
         """Restore a backup into an empty cluster.
+
+        With ``source_database``, or on a client of a database besides ``neo4j``, only the client's
+        database is restored. It is created with ``partition_count``, or else must be empty.
 
         Returns once the restore is accepted. The cluster serves requests again when
         :meth:`restoring` reports ``done``.
         """
         keys = {"with_keys": with_keys, "forget_keys": forget_keys}
-        body = {"target": target, "as_of": as_of, "cluster": cluster, **keys}
+        newer = {"source_database": source_database, "partition_count": partition_count}
+        given = {name: value for name, value in newer.items() if value is not None}
+        body = {"target": target, "as_of": as_of, "cluster": cluster, **keys, **given}
         return await self._answer(_plain("POST", "/v1/restore", body), Restore)
 
     async def restoring(self) -> Restore:

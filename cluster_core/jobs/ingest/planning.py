@@ -1,0 +1,253 @@
+"""Restore planning: checks a request against the backups, and builds the job that executes it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import NO_ACCOUNTS, ApiKey, id_of
+from cluster_core.catalog.database_table import DEFAULT_NAME
+from cluster_core.catalog.indexes import path_of, require_room_for
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
+from cluster_core.common.types import Timestamp
+from cluster_core.common.versions import DATABASES, require_version
+from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest
+from cluster_core.graph.indexes.definitions import (
+    IndexDefinition,
+    IndexState,
+    is_extended_constraint,
+    target_of,
+)
+from cluster_core.jobs.archive.chains import Chain
+from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest
+from cluster_core.jobs.archive.repository import BackupRepository
+from cluster_core.jobs.archive.targets import Targets, canonical
+from cluster_core.jobs.ingest.job import IngestJob, OtherDatabases, encode_job
+from cluster_core.replication.evaluation import Draft, Evaluation
+
+__all__ = ["RestorePlanner", "RestoreRequest", "begun", "is_repeated"]
+
+JOB_BYTES_MAX: Final = 1 << 20
+"""The job is written to the meta log every second. A thousand API keys take a sixth of this."""
+
+INDEX_BYTES_MAX: Final = 256
+"""The job may be larger by this much for each index, which typically takes 60 bytes."""
+
+
+class RestoreRequest(NamedTuple):
+    """An administrator's request; see :meth:`~cluster_core.cluster.KotobaCluster.restore`."""
+
+    target: str
+    cluster: str | None
+    as_of: Timestamp | None
+    forget_keys: bool
+
+
+class RestorePlanner:
+    """Builds restore jobs. Every method may raise BackupDamaged, NotFound and InvalidRequest."""
+
+    def __init__(
+        self,
+        cluster_id: str,
+        cluster_version: Callable[[], int],
+        targets: Targets,
+        credentials: CredentialTable,
+        clock: HybridClock,
+        config: ClusterConfig,
+    ) -> None:
+        self._cluster_id = cluster_id
+        self._cluster_version = cluster_version
+        self._targets = targets
+        self._credentials = credentials
+        self._clock = clock
+        self._config = config
+
+    async def of_cluster(
+        self, request: RestoreRequest, partition_count: int, *, with_keys: bool
+    ) -> IngestJob:
+        """Return the job of ``neo4j``, which has ``partition_count``, to restore every database."""
+        chain = await self._chain(request, None)
+        last = chain.backups[-1]
+        parts = {name: chain.of(name).backups[-1] for name in chain.databases()}
+        own = parts.pop(DEFAULT_NAME, None)
+        if own is not None and partition_count % (had := own.partition_count):
+            raise InvalidRequest(
+                f"the backup has {had} partitions and this cluster has {partition_count}: create a "
+                f"cluster with --partition-count {had}, or a multiple of it"
+            )
+        if with_keys and last.accounts != NO_ACCOUNTS:
+            self._credentials.require_accounts()
+        knows_clients = with_keys if _has_credentials(last) else self._is_open()
+        job = self._job(request, chain, own, partition_count, knows_clients=knows_clients)
+        job = replace(
+            job,
+            api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
+            accounts=last.accounts if with_keys else NO_ACCOUNTS,
+        )
+        if parts:
+            wait_until = 0 if knows_clients or request.forget_keys else self._expiry(chain)
+            others = OtherDatabases(tuple(parts), not request.forget_keys, wait_until)
+            job = replace(job, others=others, base=chain.backups[0].span.upto)
+        for part in parts.values():
+            self.of_part(job, part)  # refuse now what would block the restore later
+        return self._bounded(job)
+
+    def of_part(self, whole: IngestJob, part: Manifest) -> IngestJob:
+        """Return the job for one of ``whole.others``, whose chain ends with ``part``."""
+        job = IngestJob(
+            as_of=whole.as_of,
+            target=whole.target,
+            cluster=whole.cluster,
+            indexes=tuple(map(_definition, part.indexes)),
+            keeps_keys=whole.others.keeps_keys,
+            passes_over=whole.passes_over,
+            base=whole.base,
+            archived=part.database,
+            owns_database=True,
+            part_of=whole.turn,
+        )
+        require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
+        return self._bounded(job)
+
+    async def of_database(
+        self, request: RestoreRequest, archived: str, name: str, partition_count: int | None
+    ) -> tuple[IngestJob, int]:
+        """Return the job that restores ``archived`` as ``name``, and the partition count to use.
+
+        Any count works. With fewer partitions, two edges whose ids are equal may meet in one. That
+        is improbable, and the verification would report it.
+        """
+        chain = await self._chain(request, archived)
+        last = chain.backups[-1]
+        count = partition_count or last.partition_count
+        knows_clients = last.span.cluster == self._cluster_id or (
+            self._is_open() and not _has_credentials(last)
+        )
+        job = self._job(request, chain, last, count, knows_clients=knows_clients)
+        job = replace(job, archived=archived)
+        if name != archived:  # retries go to the original
+            job = replace(job, is_copy=True, wait_until=0)
+        require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
+        return self._bounded(job), count
+
+    async def _chain(self, request: RestoreRequest, database: str | None) -> Chain:
+        repository = BackupRepository(self._targets.open(request.target))
+        chain = await repository.chain(request.cluster, request.as_of, database=database)
+        if any(backup.parts or backup.stored_in for backup in chain.backups):
+            require_version(self._cluster_version(), DATABASES, "a backup of several databases")
+        if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
+            raise InvalidRequest(
+                f"the backup is from {rfc3339(chain.as_of)}, which is in the future: correct the "
+                "clocks of this cluster"
+            )
+        return chain
+
+    def _job(
+        self,
+        request: RestoreRequest,
+        chain: Chain,
+        last: Manifest | None,
+        partition_count: int,
+        *,
+        knows_clients: bool,
+    ) -> IngestJob:
+        """A retry finds its idempotency record only in the same partition, as the same client."""
+        is_alike = last is None or last.partition_count == partition_count
+        are_found = is_alike and knows_clients
+        return IngestJob(
+            as_of=chain.as_of,
+            target=canonical(request.target),
+            cluster=chain.backups[-1].span.cluster,
+            indexes=() if last is None else tuple(map(_definition, last.indexes)),
+            keeps_keys=is_alike and not request.forget_keys,
+            wait_until=0 if are_found or request.forget_keys else self._expiry(chain),
+        )
+
+    def _expiry(self, chain: Chain) -> Timestamp:
+        return chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
+
+    def _is_open(self) -> bool:
+        return self._credentials.principals(may_be_old=True).is_open
+
+    def _bounded(self, job: IngestJob) -> IngestJob:
+        for_indexes = INDEX_BYTES_MAX * min(len(job.indexes), self._config.limits.indexes_max)
+        if len(encode_job(job)) > JOB_BYTES_MAX + for_indexes:
+            raise BackupDamaged(
+                "backup.json names more indexes or API keys than a cluster can have"
+            )
+        return job
+
+
+def is_repeated(request: IngestJob, running: IngestJob) -> bool:
+    """True if ``request`` repeats the one that began the unfinished job ``running``."""
+    is_same = (running.target, running.initial) == (request.target, request.initial)
+    is_same &= running.archived == request.archived and request.as_of in (0, running.as_of)
+    return is_same and running.state != "emptying"
+
+
+def begun(
+    asked: IngestJob, before: IngestJob | None, evaluation: Evaluation, draft: Draft
+) -> IngestJob:
+    if before is not None and not before.is_over:
+        if is_repeated(asked, before):
+            return before
+        raise AlreadyExists(
+            "another restore is under way: kotoba restore --watch shows it, --give-up ends it"
+        )
+    if evaluation.mode.name != "open":
+        raise evaluation.mode.refusal()
+    alive = [one for one in evaluation.definitions.values() if one.state < IndexState.DROPPING]
+    _require_compatible(alive, asked.indexes)
+    if asked.initial and any(map(is_extended_constraint, alive)):
+        raise InvalidRequest(
+            "a bulk load enforces no constraint but the uniqueness of nodes: create the other "
+            "constraints after the load, or import without --bulk"
+        )
+    mode, now = evaluation.mode.next("restoring"), draft.timestamp
+    draft.enter(mode)
+    return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
+
+
+def _require_compatible(
+    existing: Iterable[IndexDefinition], restored: Iterable[IndexDefinition]
+) -> None:
+    """Refuse a restore in which an existing constraint would displace a different one."""
+    rules = {target_of(one): (one.kind, one.property_type) for one in restored}
+    for one in existing:
+        rule = one.kind, one.property_type
+        if rules.get(target_of(one), rule) != rule:
+            raise InvalidRequest(
+                f"the backup has a different constraint on {path_of(one)}: drop the one of this "
+                "cluster, and restore again"
+            )
+
+
+def _has_credentials(backup: Manifest) -> bool:
+    return bool(backup.api_keys or backup.accounts.users)
+
+
+def _definition(index: ArchivedIndex) -> IndexDefinition:
+    return IndexDefinition(
+        0,
+        index.label,
+        index.property,
+        IndexState.BUILDING,
+        0,
+        index.unique,
+        index.name,
+        index.for_relationships,
+        kind=index.kind,
+        composite=index.composite,
+        property_type=index.property_type,
+        search=index.search,
+    )
+
+
+def _api_key(key: ArchivedKey) -> ApiKey:
+    digest, expires = bytes.fromhex(key.sha256), key.expires_at
+    until = None if expires is None else parse_timestamp(expires)
+    return ApiKey(id_of(digest), key.name, key.role, digest, parse_timestamp(key.created_at), until)
