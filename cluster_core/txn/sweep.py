@@ -72,7 +72,11 @@ class Sweep:
             tasks.create_task(self._forget_forever())
 
     def _led(self) -> list[Replica]:
-        return [one for one in self._router.local_replicas() if one.evaluation is not None]
+        return [
+            one
+            for one in self._router.host.replicas.values()
+            if one.group and one.evaluation is not None
+        ]
 
     async def _recover_forever(self) -> None:
         """Recover each group in its own task, so that a stalled group does not delay the others."""
