@@ -259,7 +259,8 @@ class CredentialTable:
         """Add the credentials of another cluster, as part of ``draft``. Ours win a conflict."""
         before = self._newest(evaluation)
         after = self._storable(others).overlaid(before.credentials)
-        if len(after.labels()) > len(before.credentials.labels()) and after.has_administrator:
+        is_larger = len(after.labels()) > len(before.credentials.labels())
+        if is_larger and _keeps_invariants(before.credentials, after):
             _write(draft, before, after)
 
     def borrow(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
@@ -272,7 +273,7 @@ class CredentialTable:
         after = before.credentials.overlaid(others, dropping=lent.decode().split())
         if labels == lent and _entries(after) == _entries(before.credentials):
             return
-        if after.has_administrator:
+        if _keeps_invariants(before.credentials, after):
             _write(draft, before, after)
             draft.put(_BORROWED_KEY, labels)
 
@@ -293,8 +294,12 @@ def size_of(accounts: Accounts) -> int:
     return len(_encode(accounts))
 
 
+def _keeps_invariants(before: Credentials, after: Credentials) -> bool:
+    return after.has_administrator or (before.is_open and after.is_open)
+
+
 def _require_allowed(before: Credentials, after: Credentials) -> None:
-    if not (after.has_administrator or (before.is_open and after.is_open)):
+    if not _keeps_invariants(before, after):
         raise InvalidRequest(
             "This would leave the cluster without an administrator. First give another active "
             "user the role admin, or create an admin key that does not expire"
