@@ -54,7 +54,6 @@ _STOP_S: Final = 10.0
 _SECRET_FILE: Final = "cluster-secret"
 _MEMORY: Final = "KOTOBA_MEMORY_BYTES_MAX"
 _CEILINGS: Final = ("KOTOBA_COLUMN_CACHE_BYTES_MAX", "KOTOBA_SEARCH_INDEX_BYTES_MAX")
-_FIRST_USER: Final = ("KOTOBA_AUTH", "KOTOBA_AUTH_FILE")
 _POLL_S: Final = 0.02
 _SETTLED_POLL_S: Final = 0.1
 _READY: Final = Request(
@@ -138,8 +137,9 @@ class LocalCluster:
     ``folder`` holds data and logs; the default is a temporary folder that :meth:`close` removes.
     ``options`` are settings for every server (``{"tick_ms": 20}``). ``certs`` is a folder from
     ``kotoba-cluster certs``, and enables TLS. With ``processes``, each entry is a machine that runs
-    that many servers. ``bolt_port`` is the first Bolt port. All calls block; from a coroutine, use
-    :func:`asyncio.to_thread` for those that wait.
+    that many servers. ``bolt_port`` is the first Bolt port. ``variables`` are added to the servers'
+    environment. All calls block; from a coroutine, use :func:`asyncio.to_thread` for those that
+    wait.
 
     Raises ClusterFailed, leaving ``folder`` unchanged, if it holds data in an unsupported format.
     """
@@ -154,6 +154,7 @@ class LocalCluster:
         certs: Path | None = None,
         processes: int | None = None,
         bolt_port: int | None = None,
+        variables: Mapping[str, str] | None = None,
     ) -> None:
         self.is_temporary = folder is None
         self.folder = folder or Path(tempfile.mkdtemp(prefix="kotoba-"))
@@ -163,9 +164,10 @@ class LocalCluster:
         self._environment = {
             **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
-            **{name: value for name in _CEILINGS + _FIRST_USER if (value := os.environ.get(name))},
+            **{name: value for name in _CEILINGS if (value := os.environ.get(name))},
             # A variable, so that ``options`` override it and an older release ignores it.
             _MEMORY: os.environ.get(_MEMORY) or budget,
+            **(variables or {}),
         }
         self._certs = certs
         self._processes = processes

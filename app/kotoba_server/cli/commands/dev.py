@@ -30,6 +30,8 @@ __all__ = ["dev"]
 _PLAIN_WIDTH: Final = 100
 _BOLT_PORT: Final = 7687
 """The default port of Neo4j's drivers."""
+_FIRST_USER: Final = ("KOTOBA_AUTH", "KOTOBA_AUTH_FILE")
+"""The variables that the servers inherit."""
 
 
 def dev(
@@ -51,7 +53,12 @@ def dev(
     try:
         bolt_port = bolt_port or (_BOLT_PORT if are_free(_BOLT_PORT, nodes) else free_run(nodes))
         with LocalCluster(
-            nodes, port=port, folder=data_dir, options=imports, bolt_port=bolt_port
+            nodes,
+            port=port,
+            folder=data_dir,
+            options=imports,
+            bolt_port=bolt_port,
+            variables={name: os.environ[name] for name in _FIRST_USER if name in os.environ},
         ) as cluster:
             console.print(f"starting {nodes} server{'s' * (nodes > 1)} …")
             seconds = _wait_ready(cluster, stopped)
