@@ -14,6 +14,7 @@ from websockets.asyncio.client import connect
 
 from cluster_core.common.deadlines import within
 from kotoba_server.client_settings import SettingError
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.daemon.exposure import missing_defences
 from kotoba_server.settings import NodeSettings, load_settings
 from kotoba_server.settings.listing import listed_settings
@@ -152,6 +153,21 @@ async def test_a_connection_to_an_open_cluster_proves_its_password_once_that_clo
         await right.execute_query("RETURN 1")
         with pytest.raises(AuthError):
             await wrong.execute_query("RETURN 1")
+
+
+@pytest.mark.process
+def test_server_processes_are_founded_with_the_first_user_and_keep_no_password():
+    variables = {"KOTOBA_AUTH": "/".join(ADA)}
+    with LocalCluster(2, options={"partition_count": 1}, variables=variables) as cluster:
+        cluster.wait_ready(120)
+        for url in cluster.urls:
+            assert httpx.get(f"{url}/v1/keys", timeout=60).status_code == 401
+            assert httpx.get(f"{url}/v1/keys", auth=ADA, timeout=60).status_code == 200
+        cluster.stop()
+        files = [path for path in cluster.folder.rglob("*") if path.is_file()]
+        small = [path.read_bytes() for path in files if path.stat().st_size < 1 << 24]
+        assert any(b"ada" in content for content in small)
+        assert not any(PASSWORD.encode() in content for content in small)
 
 
 def test_the_first_user_comes_from_a_variable_or_file_and_is_never_shown(monkeypatch, tmp_path):

@@ -254,6 +254,7 @@ def test_error_codes_have_their_documented_statuses() -> None:
         "dependency_failed": 424,
         "unauthorized": 401,
         "forbidden": 403,
+        "password_change_required": 403,
         "read_only": 403,
         "too_large": 413,
         "headers_too_large": 431,

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
+
 import pytest
 
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.logins import Logins
+from cluster_core.catalog.users import Users
+from cluster_core.errors import Unavailable
 from tests.simulation.harness.world import World, play
 from tests.simulation.mutants.hunt import Everywhere, Mutant, hunt
 from tests.simulation.schedules import users
-from tests.simulation.schedules.steps import settle
+from tests.simulation.schedules.damage import bad_records
+from tests.simulation.schedules.disaster_recovery import refound
+from tests.simulation.schedules.steps import at_home, settle
 
 pytestmark = pytest.mark.simulation
 
@@ -24,6 +31,35 @@ def test_founders_agree_on_the_first_user() -> None:
     play(0, scenario, config=users.FOUNDED)
 
 
+@pytest.mark.slow
+def test_users_survive_the_repair_of_a_store_and_the_loss_of_a_majority() -> None:
+    async def scenario(world: World) -> None:
+        await at_home(world)
+        node, *lost = world.nodes
+        await users.create(node, "ada", "admin")
+        await users.administer(node, Users.drop_user, "root")
+        node.volume.damage(bad_records(999, scrubbed_at=world.loop.time() + 1))
+        while not node.volume.quarantines or node.volume.has_quarantine:
+            assert node.cluster.authenticate_key(None, may_be_old=True) is None
+            with suppress(Unavailable):
+                assert await users.log_in(node, "root") is None
+            await asyncio.sleep(0.02)
+        await settle(world, 10)
+        assert (await users.log_in(node, "ada")).is_admin
+        for crashed in world.nodes:
+            await crashed.crash()
+        for gone in lost:
+            world.give_up(gone)
+        await refound(world, [node])
+        node.start()
+        await world.until_ready()
+        assert (await users.log_in(node, "ada")).is_admin
+        assert await users.log_in(node, "root") is None
+
+    play(0, scenario, config=users.FOUNDED)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_revocation_reaches_sessions_and_cached_passwords_under_faults(seed: int) -> None:
     play(seed, users.revoke_under_faults, config=users.FOUNDED)
@@ -45,6 +81,7 @@ def trusts_stale_users(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(CredentialTable, "_is_current", lambda self: True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("broken", "user"),
     [(sessions_outlast_their_password, "reset"), (trusts_stale_users, "dropped")],

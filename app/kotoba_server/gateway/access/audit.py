@@ -33,8 +33,9 @@ class Auditor:
 
     def note_refusal(self, scope: Scope, error: Exception) -> None:
         """Record ``error`` if it is a refusal by authentication, role or rate limit."""
-        is_refusal = isinstance(error, Unauthorized | Forbidden | RateLimited | LoginThrottled)
-        if is_refusal and not isinstance(error, PasswordUnchecked):
+        if isinstance(error, PasswordUnchecked):  # its outcome is still to come
+            return
+        if isinstance(error, Unauthorized | Forbidden | RateLimited | LoginThrottled):
             identity: Principal = scope.get("state", {}).get("identity", VISITOR)
             self._log.refused(scope, error.code, identity.id)
 
