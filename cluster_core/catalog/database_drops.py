@@ -45,7 +45,7 @@ LOOK_EVERY_S: Final = 1.0
 CONFIRM_TIMEOUT_S: Final = 0.5
 """The time that one round waits for a server. A deletion that takes longer goes on."""
 
-_DELETE: Final = Method("databases.delete", Codec.unsigned(8), EMPTY)
+_DELETE: Final = Method("databases.delete", Codec.unsigned(8), EMPTY, cancellable=True)
 """Returns once the server durably has nothing of the databases dropped up to this log index."""
 
 

@@ -152,7 +152,9 @@ class Router:
         """The servers that may have voters of ``groups``, by a possibly stale partition table."""
         nodes: frozenset[NodeId] = frozenset()
         for group in groups:
-            table, known = self.tables[group], self._electorates.get(group)
+            table, known = self.tables.get(group), self._electorates.get(group)
+            if table is None:
+                continue  # a round may begin just after its database was dropped
             if known is None or known[0] is not table:
                 known = self._electorates[group] = table, frozenset(table.electorate)
             nodes |= known[1]

@@ -140,7 +140,8 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
             return peers
         for validation in questions.values():
             for group, _ in _groups(validation):
-                voters = self._router.tables[group].voter_nodes
+                table = self._router.tables.get(group)  # its database may have been dropped
+                voters = [] if table is None else table.voter_nodes
                 if (lacking := len(voters) // 2 + 1 - len(asked.intersection(voters))) > 0:
                     others = [node for node in voters if node in peers and node not in asked]
                     others.sort(key=lambda node: self._delays_s.get(node, 0.0))

@@ -78,6 +78,7 @@ async def live(world: World) -> None:
     await world.nodes[0].ask(_violate_a_constraint)
     await world.nodes[0].ask(_drop_a_search_index)
     await world.nodes[0].ask(_drop_a_uniqueness_constraint)
+    await _not_leading(world).ask(_create_and_drop_a_database)
     await _back_up(world)
     await _follow_piece_by_piece(world)
     await _move_replicas(world)
@@ -130,6 +131,12 @@ async def be_restored_and_followed(world: World) -> World:
 async def _abandon_a_clone(cluster: KotobaCluster, *, target: str) -> None:
     await cluster.database("clone").restore(target, source_database="neo4j")
     await cluster.database("clone").give_up_restore()
+
+
+async def _create_and_drop_a_database(cluster: KotobaCluster) -> None:
+    info = await cluster.create_database("shop")
+    await cluster.node.database_catalog.set_state(info.id, "online", within(3))
+    await cluster.drop_database("shop")
 
 
 def _not_leading(world: World) -> SimNode:

@@ -14,13 +14,16 @@ from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
-from cluster_core.errors import AlreadyExists, NotFound, OutcomeUnknown, RetryError
+from cluster_core.errors import AlreadyExists, NotFound, OutcomeUnknown, RetryError, Terminated
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SimNode, World
 
 __all__ = ["UNSURE", "Tenant"]
 
 UNSURE: Final = (ProcessDied, RetryError, OutcomeUnknown)
+
+_FAILED: Final = (*UNSURE, NotFound, Terminated)
+"""A server may begin a request in the predecessor, and learn of its drop meanwhile."""
 
 TIMEOUT_S: Final = 2.0
 
@@ -44,10 +47,10 @@ class Tenant:
         """Go through generations, and keep the one that exists at ``until``."""
         while True:
             await self.create(self._random.choice([1, 1, 2, 3]))
-            with suppress(NotFound, *UNSURE):
+            with suppress(*_FAILED):
                 await self.execute(self._any_node(), _INDEX)
             for _ in range(self._random.randint(1, 6)):
-                with suppress(NotFound, *UNSURE):  # a server may still know the predecessor
+                with suppress(*_FAILED):
                     await self.write(self._any_node())
                     await self.verify(self._any_node())
                 await asyncio.sleep(self._random.uniform(0, 0.4))

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
-from cluster_core.catalog import databases
+from cluster_core.catalog import databases, placements
+from cluster_core.catalog.database_table import decode_row
 from cluster_core.common.deadlines import within
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from tests.simulation.harness.world import World, play
-from tests.simulation.schedules.steps import TWO_PARTITIONS, leading, settle
+from tests.simulation.schedules.steps import IDLE, TWO_PARTITIONS, leading, settle
 
 pytestmark = pytest.mark.simulation
 
@@ -102,3 +104,32 @@ def test_bad_names_and_requests_beyond_the_limits_are_refused(monkeypatch):
             await create(node, "three")
 
     play(3, scenario, nodes=1, config=TWO_PARTITIONS)
+
+
+def test_a_round_that_begins_after_the_drop_asks_no_server():
+    async def scenario(world: World) -> None:
+        await settle(world, 1)
+        node = world.nodes[0]
+        info = await create(node, "shop")
+        await drop(node, "shop")
+        assert node.founded.router.electorate(info.partitions.groups) == frozenset()
+
+    play(4, scenario, nodes=1, config=TWO_PARTITIONS)
+
+
+def test_a_catalog_change_decodes_only_what_it_wrote(monkeypatch):
+    async def scenario(world: World) -> None:
+        await settle(world, 1)
+        node = world.nodes[0]
+        for number in range(5):
+            await create(node, f"db{number}")
+        decoded = []
+        monkeypatch.setattr(
+            placements, "decode_row", lambda value: decoded.append(value) or decode_row(value)
+        )
+        await create(node, "last")
+        await node.ask(lambda cluster: cluster.declare_index("Person", "name"))
+        await asyncio.sleep(1)
+        assert [decode_row(value).info.name for value in decoded] == ["last"]
+
+    play(5, scenario, nodes=1, config=replace(IDLE, partition_count=1))

@@ -134,8 +134,9 @@ async def drop_beside_a_quorum_that_is_cut_off(world: World) -> None:
     for node in stale:
         set_links(world, node, *(other for other in world.nodes if other not in stale), cut=True)
     await asyncio.sleep(3)
-    with pytest.raises(OutcomeUnknown, match=f"until {stale[0].name}, {stale[1].name} respond"):
+    with pytest.raises(OutcomeUnknown, match=f"until {stale[0].name}, {stale[1].name} respond"):  # noqa: PT012
         await drop(via, "shop")
+        await asyncio.sleep(1)  # for the invariants to see a drop that has returned too early
     with pytest.raises(Unavailable, match="still being dropped"):
         await create(via, "shop")
     world.network.heal_all()
