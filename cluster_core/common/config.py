@@ -148,7 +148,8 @@ class ReplicationConfig:
     than this."""
     dedupe_entries_max: int = 100_000
     """Idempotency records per partition. At the limit, a principal that holds an equal share or
-    more is refused as overloaded.
+    more is refused as overloaded. A database with fewer partitions than ``neo4j`` gets the same
+    total.
     """
     transaction_horizon_ms: int = 600_000
     """Older transactions may not prepare or commit, so records of refusals can be discarded."""

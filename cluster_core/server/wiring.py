@@ -460,8 +460,17 @@ class Subsystems(ABC):
         """Create MVCC garbage collection and the transaction sweep."""
         engine, clock, config = self.engine, self.clock, self.config
         self._retention = MvccGarbageCollector(self.host, self.closed, engine, clock, config)
+
+        def count_of(group: GroupId) -> int:
+            info = self.database_catalog.of_group(group) or self.database_catalog.default
+            return info.partitions.count
+
         self._sweep = Sweep(
-            self.router, lambda group: self.databases.of_group(group).recovery, clock, config
+            self.router,
+            lambda group: self.databases.of_group(group).recovery,
+            count_of,
+            clock,
+            config,
         )
 
     def _wire_standby(self, meta: MetaGroup, other_cluster: OtherCluster) -> None:

@@ -50,17 +50,20 @@ class Sweep:
     """Background task that triggers transaction recovery and deletes expired records.
 
     ``recovery_of(group)`` opens the group's database, and is called only if it has transactions.
+    ``count_of(group)`` is the partition count of that database.
     """
 
     def __init__(
         self,
         router: Router,
         recovery_of: Callable[[GroupId], Recovery],
+        count_of: Callable[[GroupId], int],
         clock: HybridClock,
         config: ClusterConfig,
     ) -> None:
         self._router = router
         self._recovery_of = recovery_of
+        self._count_of = count_of
         self._clock = clock
         self._config = config.replication
         self._deadline_s = config.limits.timeout_ms / 1000
@@ -150,7 +153,14 @@ class Sweep:
         await self._forget_among(replica, walk_records(replica), is_aborted_behind, horizon)
         held: Counter[bytes] = Counter()
         await self._forget_among(replica, _expired(replica, oldest, held), lambda _: True)
-        replica.dedupe_refused = owners_refused(held, self._config.dedupe_entries_max)
+        replica.dedupe_refused = owners_refused(held, self._records_max(replica.group))
+
+    def _records_max(self, group: GroupId) -> int:
+        """A database with few partitions gets as many idempotency records in all as the default
+        one. Otherwise one partition would limit its clients to 28 keyed writes a second.
+        """
+        count = self._count_of(group)
+        return self._config.dedupe_entries_max * max(count, self._router.partitions.count) // count
 
     async def _forget_among(
         self,

@@ -10,6 +10,8 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, ReplicationConfig
 from cluster_core.common.types import Timestamp
+from cluster_core.errors import Overloaded
+from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
@@ -167,3 +169,16 @@ def test_a_full_partition_refuses_a_client_that_has_its_equal_share() -> None:
     assert owners_refused({b"a": 100, b"b": 49}, 100) == {b"a"}
     assert owners_refused({b"a": 100, b"b": 50}, 100) == {b"a", b"b"}
     assert owners_refused({b"a": 80, b"b": 10, b"c": 10}, 100) == {b"a"}
+
+
+async def test_a_database_with_few_partitions_gets_as_many_records_as_the_default_one() -> None:
+    replication = ReplicationConfig(sweep_interval_ms=3_600_000, dedupe_entries_max=3)
+    async with single_node(ClusterConfig(partition_count=4, replication=replication)) as cluster:
+        (group,) = (await cluster.create_database("shop")).partitions.groups
+        shop, sweep = cluster.database("shop"), cluster.node._sweep
+        (replica,) = (led for led in sweep._led() if led.group == group)
+        for number in range(12):
+            await shop.execute_operation(CreateNode(), idempotency_key=str(number))
+            await sweep._forget(replica)
+        with pytest.raises(Overloaded, match="dedupe_entries_max"):
+            await shop.execute_operation(CreateNode(), idempotency_key="one too many")
