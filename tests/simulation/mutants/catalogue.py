@@ -14,6 +14,7 @@ from tests.simulation.mutants import (
     of_column_cache,
     of_constraints,
     of_damage,
+    of_database_backups,
     of_databases,
     of_detach,
     of_disaster_recovery,
@@ -89,6 +90,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_divergence.MUTANTS,
     *of_damage.MUTANTS,
     *of_restoring.MUTANTS,
+    *of_database_backups.MUTANTS,
     *of_standby.MUTANTS,
     *of_backups.MUTANTS,
 )

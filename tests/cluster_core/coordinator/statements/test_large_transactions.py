@@ -6,6 +6,7 @@ import asyncio
 import random
 import re
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -174,7 +175,7 @@ async def test_a_refusal_names_its_setting_and_a_statement_that_works(name, limi
     given = {"text": "x" * 200}
     async with started(limits=LimitConfig(), **{name: limit}) as cluster:
         with pytest.raises(TooLarge, match=name) as refusal:
-            await cluster.execute_cypher("UNWIND range(1, 1500) AS i CREATE ({s: $text})", given)
+            await cluster.execute_cypher("UNWIND range(1, 400) AS i CREATE ({s: $text})", given)
         (advised,) = re.findall("`(.*)`", refusal.value.detail)
         with pytest.raises(TooLarge, match=f"smaller batches.*{name}"):
             await cluster.execute_cypher(f"{advised} OF 1500 ROWS", given)
@@ -207,3 +208,17 @@ async def test_rows_that_exhaust_the_memory_before_any_write_get_the_same_advice
 )
 def test_a_statement_is_rewritten_only_if_its_writes_can_be_batched(text, expected):
     assert batched_form(text) == expected
+
+
+@pytest.mark.slow
+async def test_a_database_of_one_partition_takes_more_than_fits_in_a_log_entry():
+    limits = LimitConfig(transaction_bytes_max=1 << 20, validated_changes_max=100)
+    async with single_node(ClusterConfig(partition_count=2, limits=limits)) as cluster:
+        await cluster.create_database("shop")
+        run = partial(cluster.database("shop").execute_cypher, timeout_ms=60_000)
+        text = {"text": "x" * 4_000}
+        await run("UNWIND range(1, 400) AS i CREATE (:A {i: i, text: $text})-[:T]->(:B)", text)
+        await run("MATCH (a:A) SET a.i = 1")
+        assert (await run("MATCH (a:A)-[:T]->() RETURN sum(a.i)")).rows == [[400]]
+        await run("MATCH (n) DETACH DELETE n")
+        assert (await run("MATCH (n) RETURN count(n)")).rows == [[0]]

@@ -1,0 +1,95 @@
+"""Tests of manifests with parts, and of the chains of each database."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.errors import BackupDamaged, NotFound
+from cluster_core.jobs.archive.chains import chain_to, expired
+from cluster_core.jobs.archive.manifests import (
+    ArchivedIndex,
+    Span,
+    combined,
+    decode_manifest,
+    encode_manifest,
+)
+from cluster_core.jobs.archive.repository import Catalogue
+from tests.cluster_core.jobs.archive.examples import listed
+
+
+def backup(after, upto, *parts):
+    """A backup with a part for each name, or for each (name, after, upto)."""
+    ranges = [(part, after, upto) if isinstance(part, str) else part for part in parts]
+    named = [replace(listed(*times), database=name) for name, *times in ranges]
+    return combined(Span("c1", after, upto), named)
+
+
+HISTORY = [
+    backup(None, 10, "neo4j"),
+    backup(10, 20, "neo4j", ("shop", None, 14), ("shop", 14, 20)),
+    backup(20, 30, "neo4j", "shop"),
+    backup(30, 40, "neo4j", ("shop", None, 36), ("shop", 36, 40)),  # dropped and created again
+    backup(40, 50, "neo4j"),
+]
+
+
+def test_only_a_backup_of_neo4j_alone_has_the_format_of_earlier_releases():
+    formats = [json.loads(encode_manifest(manifest))["format"] for manifest in HISTORY]
+    assert formats == [1, 2, 2, 2, 1]
+    assert json.loads(encode_manifest(backup(None, 10, "shop")))["format"] == 2
+
+
+def test_no_bit_flip_silently_changes_a_manifest_with_parts():
+    shop = replace(listed(None, 10), database="shop", indexes=(ArchivedIndex("A", "b"),))
+    manifest = combined(shop.span, [listed(None, 10), shop])
+    content = encode_manifest(manifest)
+    assert decode_manifest(content) == manifest
+    for at in range(len(content)):
+        try:
+            decoded = decode_manifest(content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :])
+        except BackupDamaged:
+            continue
+        assert decoded == manifest
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        backup(10, 20, ("shop", 5, 20)),
+        backup(10, 20, ("shop", None, 21)),
+        backup(None, 20, ("shop", 10, 20)),
+        backup(None, 20, "../shop"),
+    ],
+)
+def test_a_part_outside_its_backup_or_without_a_valid_name_is_damage(wrong):
+    with pytest.raises(BackupDamaged):
+        decode_manifest(encode_manifest(wrong))
+
+
+@pytest.mark.parametrize(
+    ("moment", "names"),
+    [(12, ["neo4j"]), (14, ["neo4j", "shop"]), (37, ["neo4j", "shop"]), (50, ["neo4j"])],
+)
+def test_a_moment_has_the_databases_that_existed_then(moment, names):
+    assert chain_to(HISTORY, moment).databases() == names
+
+
+@pytest.mark.parametrize("moment", [33, 45])
+def test_a_moment_at_which_a_database_may_have_had_unsaved_changes_is_refused(moment):
+    with pytest.raises(NotFound, match="no backup has the database `shop`"):
+        chain_to(HISTORY, moment).databases()
+
+
+@pytest.mark.parametrize(("moment", "ends"), [(25, [14, 20, 30]), (None, [36, 40])])
+def test_a_reused_name_does_not_continue_the_chain_of_its_predecessor(moment, ends):
+    chain = Catalogue(HISTORY, [], {}).chain(moment, "shop")
+    assert [part.span.upto for part in chain.backups] == ends
+
+
+def test_expiry_keeps_the_backups_that_the_databases_of_a_kept_increment_need():
+    later = [*HISTORY, backup(None, 50, "neo4j"), backup(50, 60, "neo4j")]
+    assert expired(later, 35) == []
+    assert expired(later, 55) == HISTORY[::-1]
