@@ -46,6 +46,7 @@ nav:
       - operate/damage.md
       - operate/standby.md
       - operate/security.md
+      - operate/users.md
       - operate/tls.md
       - operate/monitoring.md
   - Reference:

@@ -91,6 +91,7 @@ CLAIMS: Final = (
     Claim("docs/operate/standby.md", "test_standby_document.py", count=1),
     Claim("docs/operate/tls.md", "test_tls_document.py", count=7),
     Claim("docs/operate/upgrades.md", _SYSTEMD, count=4),
+    Claim("docs/operate/users.md", "test_users_document.py", language="console"),
     Claim("docs/reference/http-api.md", "test_http_api_document.py", language="console"),
 )
 """A command belongs to the first claim that matches."""
