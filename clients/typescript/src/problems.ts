@@ -66,7 +66,7 @@ const CLASSES = {
   unauthorized: Unauthorized,
   unavailable: Unavailable,
   unsupported_media_type: UnsupportedMediaType,
-} satisfies Record<ProblemCode | "password_change_required", typeof ProblemError>;
+} satisfies Record<ProblemCode, typeof ProblemError>;
 
 /** Builds the error whose class matches the code of `problem`. */
 export function errorOf(problem: Problem): ProblemError {
