@@ -124,7 +124,7 @@ def failure_line(error: KotobaError) -> str:
 
 def _advice(code: str) -> str:
     if code in ("unauthorized", "forbidden") and "user" in credentials():
-        return "; your roles: SHOW CURRENT USER" if code == "forbidden" else ""
+        return ""  # the hints are about keys
     return _ADVICE.get(code, "")
 
 

@@ -54,9 +54,9 @@ def _summary(answer: dict[str, Any], count: int) -> Iterator[str]:
     if answer["truncated"]:
         yield f"more exist ({answer['bound']} was reached)"
     for name, number in changes.items():
-        what, _, how = name.partition("_")
+        what, _, how = name.replace("system_", "system ").partition("_")
         one = {"properties": "property", "indexes": "index"}.get(what, what[:-1])
-        yield f"{number:,} {one if number == 1 else what} {how}"
+        yield f"{number:,} {one if number == 1 else what} {how}".rstrip()
     yield f"{statistics['elapsed_ms']:.1f} ms"
 
 

@@ -34,7 +34,8 @@ function changesOf({ statistics }: Table): string {
   return Object.entries(changes)
     .filter(([, count]) => count > 0)
     .map(([name, count]) => {
-      const words = count === 1 ? name.replace("ies_", "y_").replace(/(?:(?<=x)e)?s_/, "_") : name;
+      const singular = name.replace("ies_", "y_").replace(/(?:(?<=x)e)?s(?=_|$)/, "");
+      const words = count === 1 ? singular : name;
       return `${number(count)} ${words.replace("_", " ")}`;
     })
     .join(", ");
