@@ -1,6 +1,6 @@
 /** Dashboard entry point: renders the application and starts the background watchers. */
 
-import { KotobaError } from "kotoba-client";
+import { Forbidden, KotobaError } from "kotoba-client";
 import { render } from "preact";
 import { watchChanges } from "./activity/changes.js";
 import { watchLatency } from "./activity/latency.js";
@@ -30,7 +30,9 @@ async function loadContents(): Promise<void> {
     void findSample();
     await keepOpeningView();
   } catch (error) {
-    if (!(error instanceof KotobaError)) throw error;
-    if (!isRefusal(error)) setTimeout(() => void loadContents(), AGAIN_MS);
+    if (isRefusal(error)) return;
+    // A missing privilege is shown as a complaint. Retries would only fill the audit log.
+    if (!(error instanceof KotobaError) || error instanceof Forbidden) throw error;
+    setTimeout(() => void loadContents(), AGAIN_MS);
   }
 }

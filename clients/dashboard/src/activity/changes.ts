@@ -1,9 +1,15 @@
 /** Changefeed subscription: receives each change once and distributes it to the views. */
 
 import { batch, signal } from "@preact/signals";
-import { type Change, type EventMessage, HistoryCollected, KotobaError } from "kotoba-client";
+import {
+  type Change,
+  type EventMessage,
+  Forbidden,
+  HistoryCollected,
+  KotobaError,
+} from "kotoba-client";
 import { client } from "../client.js";
-import { cluster, isRefusal, note, refusal } from "../cluster/live.js";
+import { cluster, isRefusal, note } from "../cluster/live.js";
 import { nodeTotal, recount } from "../graph/contents.js";
 import { follow } from "../graph/drawing.js";
 
@@ -87,7 +93,7 @@ export async function watchChanges(): Promise<void> {
     try {
       for await (const event of client.events({ include: "entity" })) receive(event);
     } catch (error) {
-      if (isRefusal(error) || refusal.peek()) return;
+      if (error instanceof Forbidden || isRefusal(error)) return;
       if (!(error instanceof KotobaError)) throw error;
       if (!(error instanceof HistoryCollected))
         await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
