@@ -18,6 +18,7 @@ from __future__ import annotations
 import asyncio
 import builtins
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Annotated, Final, TypeVar
 
 import msgspec
@@ -63,7 +64,9 @@ __all__ = [
     "DEFAULT_NAME",
     "PARTITIONS_MAX",
     "SYSTEM_NAME",
+    "DatabaseExists",
     "DatabaseInfo",
+    "DatabaseNotFound",
     "Databases",
     "not_found",
 ]
@@ -84,6 +87,17 @@ GROUP_MAX: Final = 0xFFFE
 
 FOUND_TIMEOUT_S: Final = 0.3
 """The time that a creation waits for a slow server. That server catches up when it is asked."""
+
+
+LISTING_WAIT_S: Final = 1.0
+
+
+class DatabaseNotFound(NotFound):
+    """Bolt has a status code for this, as for :class:`DatabaseExists`."""
+
+
+class DatabaseExists(AlreadyExists):
+    pass
 
 
 class _Create(msgspec.Struct, array_like=True, frozen=True):
@@ -186,6 +200,12 @@ class Databases:
     async def catch_up(self, deadline: float) -> None:
         """Wait until lookups reflect every command that has returned. Raises a KotobaError."""
         await self._placements.bring_up_to_date(deadline)
+
+    async def recent(self, deadline: float) -> builtins.list[DatabaseInfo]:
+        """List all, also those being dropped. During an outage, those that this server knows."""
+        with suppress(RetryError, OutcomeUnknown):
+            await self.catch_up(min(deadline, within(LISTING_WAIT_S)))
+        return self.list(with_dropping=True)
 
     async def resolve(self, name: str, deadline: float) -> DatabaseInfo:
         """Like :meth:`find`, but catches up before it raises NotFound."""
@@ -449,7 +469,7 @@ def _folded(name: str) -> str:
 
 
 def not_found(name: str) -> NotFound:
-    return NotFound(f"there is no database `{name[:63]}`")
+    return DatabaseNotFound(f"there is no database `{name[:63]}`")
 
 
 def _exists(info: DatabaseInfo) -> KotobaError:

@@ -43,8 +43,10 @@ class Administration(Protocol):
 
 
 class Deployment(NamedTuple):
-    cluster_id: str
     database: str
     """The name of the statement's database."""
+    database_id: str
+    created_at: str | None
+    """In RFC 3339. It is not recorded for ``neo4j``."""
     settings: Callable[[], Sequence[Setting]]
     administration: Administration

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from cluster_core.common.activity import SYSTEM_DATABASE
+from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
@@ -34,6 +35,8 @@ class AdministrationProgram:
             Query([[Projection(True, False, False, items, [], None, None, None)]])
         )
         self.access: Access = "read" if mode == "explain" else "schema"
+        if self._arguments.requirements.privileges != ("access",):
+            raise syntax_error("UnexpectedSyntax", "OPTIONS cannot read the graph", command.start)
         is_own = command.name == OWN_PASSWORD
         self.requirements = Requirements(() if is_own else (ADMIN,), command=command.name)
 
@@ -53,5 +56,12 @@ class AdministrationProgram:
         self.requirements.authorize(store.client().principal, SYSTEM_DATABASE)
         table = await self._arguments.run(store, parameters, function_context, governor)
         arguments = dict(zip(table.columns, table.rows[0], strict=True))
+        waits = arguments.pop("waits", False)
         is_changed = await store.administer(self._name, arguments)
-        return Table(columns=[], rows=[], plan=plan, system_updates=int(is_changed))
+        (row,) = await store.listing("completion", ()) if waits else [{}]
+        return Table(
+            columns=[*row],
+            rows=[[*row.values()]] if row else [],
+            plan=plan,
+            system_updates=int(is_changed),
+        )

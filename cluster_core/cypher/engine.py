@@ -19,6 +19,7 @@ from typing import Final, TypeVar, cast
 from msgspec.structs import replace
 
 from cluster_core.columns.data_file import CacheFailed, NoRoom
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.redaction import password_offset
 from cluster_core.cypher.administration import AdministrationProgram
@@ -62,8 +63,11 @@ _CHARACTERS_MIN: Final = 250
 """The least size that a cached program is counted with."""
 
 
-async def prepare(text: str, limits: LimitConfig, database: int = 0) -> Program:
-    """Return the program for ``text``, cached if possible. Raises CypherError and TooLarge."""
+async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> Program:
+    """Return the program for ``text``, cached if possible. Raises CypherError and TooLarge.
+
+    ``database`` is that of the session. With the text, it determines the graph that plans are for.
+    """
     program = _programs.find((database, text), limits)
     if program is None:
         _require_short(text, limits)
@@ -298,17 +302,17 @@ class _ProgramCache:
     """LRU cache of programs, keyed by database and statement text."""
 
     def __init__(self) -> None:
-        self._by_text: OrderedDict[tuple[int, str], _QueryProgram] = OrderedDict()
+        self._by_text: OrderedDict[tuple[str, str], _QueryProgram] = OrderedDict()
         self._characters = 0
 
-    def find(self, key: tuple[int, str], limits: LimitConfig) -> Program | None:
+    def find(self, key: tuple[str, str], limits: LimitConfig) -> Program | None:
         program = self._by_text.get(key)
         if program is None or not program.is_current:
             return None
         self._by_text.move_to_end(key)
         return program if program.limits is limits or program.limits == limits else None
 
-    def keep(self, key: tuple[int, str], program: _QueryProgram) -> None:
+    def keep(self, key: tuple[str, str], program: _QueryProgram) -> None:
         if key not in self._by_text:
             self._characters += max(len(program.text), _CHARACTERS_MIN)
         self._by_text[key] = program

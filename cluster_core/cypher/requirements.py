@@ -61,6 +61,11 @@ class Requirements(NamedTuple):
             )
         return database
 
+    def require_transaction_on(self, database: str, session: str | None = None) -> None:
+        """Raise CypherError if it needs another graph than that of its transaction."""
+        if self.database_in(session or database) != database and self.uses_graph:
+            raise _semantic_error(f"a transaction can use only one database, here `{database}`")
+
     def authorize(self, principal: Principal, database: str) -> None:
         """Raise Forbidden unless ``principal`` may run the statement on ``database``."""
         if principal.must_change_password and self.command != OWN_PASSWORD:

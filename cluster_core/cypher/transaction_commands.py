@@ -6,7 +6,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Final
 
-from cluster_core.common.activity import DATABASE, RunningTransaction
+from cluster_core.common.activity import RunningTransaction
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures import Procedure, Records
 from cluster_core.cypher.store import Store
@@ -30,7 +30,7 @@ def _constant(value: Datum, *names: str) -> _Columns:
 
 
 DEFAULT_COLUMNS: Final[_Columns] = {
-    **_constant(DATABASE, "database"),
+    "database": attrgetter("database"),
     "transactionId": attrgetter("id"),
     "currentQueryId": lambda it: it.statement_id or "",
     "connectionId": attrgetter("connection_id"),

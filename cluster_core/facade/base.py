@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cluster_core.catalog.databases import DatabaseInfo
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.memory import MemoryBudget
@@ -12,6 +13,7 @@ from cluster_core.common.types import (
 )
 from cluster_core.errors import (
     InvalidRequest,
+    Unavailable,
 )
 from cluster_core.server.database import Database
 from cluster_core.server.health import (
@@ -64,6 +66,21 @@ class FacadeBase:
     def observed(self) -> ServerView:
         """The state from which :mod:`cluster_core.server.health` computes its reports."""
         return self.lifecycle.observed
+
+    @property
+    def _name(self) -> str:
+        """The name of the database that this object serves."""
+        return DATABASE
+
+    def _opened(self, info: DatabaseInfo) -> Database:
+        """Return a database for a client's request."""
+        if info.state == "restoring":  # its partitions may not have entered that mode yet
+            raise Unavailable(
+                f"the database is being restored, and opens when that is done: kotoba --database "
+                f"{info.name} restore --watch shows the progress",
+                mode="restoring",
+            )
+        return self.lifecycle.node.databases.of(info)
 
     @property
     def _open(self) -> Database:

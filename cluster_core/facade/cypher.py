@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING, Literal
 
+from cluster_core.catalog.databases import not_found
 from cluster_core.common.activity import (
+    DATABASE,
+    SYSTEM_DATABASE,
     ClientInfo,
     RunningTransactions,
     Termination,
@@ -21,6 +24,7 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.facade.base import FacadeBase, invalid_argument
 
 if TYPE_CHECKING:
+    from cluster_core.coordinator.statements.execution.statements import Statements
     from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction, Statement
     from cluster_core.cypher.values import Datum
 
@@ -57,7 +61,9 @@ class CypherApi(FacadeBase):
     ) -> Awaitable[Statement]:
         return self.lifecycle.retry_read(
             deadline,
-            lambda _: self._open.statements.prepare(text, parameters, integer_ids=integer_ids),
+            lambda node: node.default.statements.prepare(
+                text, parameters, integer_ids=integer_ids, database=self._name
+            ),
         )
 
     async def execute_cypher(
@@ -77,6 +83,8 @@ class CypherApi(FacadeBase):
         client: ClientInfo | None = None,
     ) -> CypherResult:
         """Run one statement. A read sees one snapshot, chosen as in :meth:`execute_query`.
+
+        ``USE`` selects another database than this one.
 
         A write is one strictly serializable transaction and is retried after a conflict. Conflict
         is raised if it still conflicts at the deadline.
@@ -98,8 +106,13 @@ class CypherApi(FacadeBase):
             await self.node.router.leader_for_client(META_GROUP, soon)
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
+        needs = prepared.program.requirements
+        name = SYSTEM_DATABASE if needs.command else needs.database_in(self._name)
+        if name != DATABASE and needs.uses_graph:
+            await self.node.database_catalog.resolve(name, min(deadline, self._deadline(None)))
+
         def run(_: object = None) -> Awaitable[CypherResult]:
-            return self._open.statements.run(
+            return self._statements(name, client, uses_graph=needs.uses_graph).run(
                 prepared,
                 freshness,
                 as_of,
@@ -126,7 +139,7 @@ class CypherApi(FacadeBase):
         stream: bool = False,
         client: ClientInfo | None = None,
     ) -> CypherTransaction:
-        """Begin an explicit transaction.
+        """Begin an explicit transaction, whose statements can use only this database.
 
         ``consistency`` and ``max_staleness_ms`` apply only if it is ``read_only``.
 
@@ -137,15 +150,38 @@ class CypherApi(FacadeBase):
         """
         self._cypher_deadline(timeout_ms)  # validates the timeout
         freshness = Freshness(consistency, session, max_staleness_ms)
-        return self._open.statements.begin(
+        client = client or ClientInfo()
+        may_use_graph = self._name != SYSTEM_DATABASE and client.principal.may("access", self._name)
+        return self._statements(self._name, client, uses_graph=may_use_graph).begin(
             freshness,
             read_only=read_only,
             timeout_ms=timeout_ms,
             eager_constraints=eager_constraints,
             integer_ids=integer_ids,
             stream=stream,
-            client=client or ClientInfo(),
+            client=client,
         )
+
+    def _statements(self, name: str, client: ClientInfo | None, *, uses_graph: bool) -> Statements:
+        """Return the coordinator of a database.
+
+        What needs no graph runs on ``system`` if the database is unusable or the client has no
+        access to it. The outcome then does not reveal whether it exists.
+        """
+        node = self.node
+        if uses_graph and name == DATABASE:
+            return node.default.statements
+        info = node.database_catalog.find(name)
+        if uses_graph:
+            if info is None:
+                raise not_found(name)
+        elif (
+            info is None
+            or info.state != "online"
+            or not (client is None or client.principal.may("access", name))
+        ):
+            return node.default.statements.of_system
+        return self._opened(info).statements
 
     def _cypher_deadline(self, timeout_ms: int | None) -> float:
         limits = self.config.limits

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 from cluster_core.catalog.databases import DatabaseInfo, not_found
-from cluster_core.common.deadlines import within
 from cluster_core.coordinator.changefeed.bus import EventBus
-from cluster_core.errors import OutcomeUnknown, RetryError, Unavailable
 from cluster_core.facade.base import FacadeBase
 from cluster_core.facade.data import DataApi
 from cluster_core.facade.indexes import IndexApi
@@ -20,8 +17,6 @@ from cluster_core.server.database import Database
 from cluster_core.server.lifecycle import Lifecycle
 
 __all__ = ["DatabaseApi", "DatabaseHandle"]
-
-LISTING_WAIT_S: Final = 1.0
 
 
 class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, RestoreApi, StatusApi):
@@ -49,14 +44,7 @@ class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, RestoreApi, Sta
 
     @property
     def _open(self) -> Database:
-        info = self._selected
-        if info.state == "restoring":  # its partitions may not have entered that mode yet
-            raise Unavailable(
-                f"the database is being restored, and opens when that is done: kotoba --database "
-                f"{info.name} restore --watch shows the progress",
-                mode="restoring",
-            )
-        return self.lifecycle.node.databases.of(info)
+        return self._opened(self._selected)
 
     @property
     def _open_in_any_state(self) -> Database:
@@ -82,10 +70,7 @@ class DatabaseApi(FacadeBase):
 
     async def databases(self, *, timeout_ms: int | None = None) -> list[DatabaseInfo]:
         """Return the databases, oldest first. During an outage, those that this server knows."""
-        deadline = min(self._deadline(timeout_ms), within(LISTING_WAIT_S))
-        with suppress(RetryError, OutcomeUnknown):
-            await self.node.database_catalog.catch_up(deadline)
-        return self.node.database_catalog.list(with_dropping=True)
+        return await self.node.database_catalog.recent(self._deadline(timeout_ms))
 
     async def create_database(
         self, name: str, partition_count: int = 1, *, timeout_ms: int | None = None

@@ -80,6 +80,18 @@ class TopologyApi(PartitionApi):
             await asyncio.sleep(RETRY_DELAY_S)
         return addresses
 
+    def bolt_addresses_of(self, database: str) -> tuple[list[str], list[str]]:
+        """Return the addresses of the ready members that hold a replica of a database, and of
+        those that lead one of its partitions. Either may be empty. Sends no message."""
+        node = self.node
+        info = node.database_catalog.find(database)
+        groups = () if info is None else info.partitions.groups
+        holders = {holder for group in groups for holder in node.router.tables[group].nodes}
+        leaders = holders.intersection(map(node.router.leader, groups))
+        return node.ready_servers.bolt_addresses(holders), node.ready_servers.bolt_addresses(
+            leaders
+        )
+
     async def add_node(
         self, node_id: NodeName, virtual_nodes: int = 100, *, timeout_ms: int | None = None
     ) -> DistributionStats:

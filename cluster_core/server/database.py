@@ -8,6 +8,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Literal, Protocol
 
 from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.indexes import IndexTable
@@ -17,10 +18,9 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.catalog.users import Users
 from cluster_core.columns.folder import Folder
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting
-from cluster_core.common.hlc import HybridClock
+from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
 from cluster_core.common.ports import (
@@ -113,6 +113,7 @@ class Shared(Protocol):
     divergences: Divergences
     credentials: CredentialTable
     users: Users
+    database_catalog: Databases
     comparison: ConsistencyChecker
     activity: ClusterActivity
     budgets: Budgets
@@ -313,8 +314,6 @@ class Database:
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
         from cluster_core.columns.saved import SavedGenerations
-        from cluster_core.coordinator.administration.context import Catalog
-        from cluster_core.coordinator.administration.service import CatalogAdministration
         from cluster_core.coordinator.column_cache import ColumnCache, History
         from cluster_core.coordinator.statements.execution.context import StatementContext
         from cluster_core.coordinator.statements.execution.statements import Statements
@@ -350,24 +349,7 @@ class Database:
             ),
             self._server.activity,
             CsvFiles(self.config.imports, self._server.http_get),
-            Deployment(
-                self._server.initial_cluster.cluster_id,
-                DATABASE,
-                self._server.settings,
-                CatalogAdministration(
-                    Catalog(
-                        self._server.users,
-                        self._server.credentials,
-                        self._server.initial_cluster.cluster_id,
-                        lambda: (
-                            self._server.member_directory.place_of(
-                                self._server.node_id
-                            ).bolt_address
-                        ),
-                        lambda: self.mode().name == "open",
-                    )
-                ),
-            ),
+            self._deployment(),
             self.searches,
             self._server.budgets.governor,
             self.validation,
@@ -375,6 +357,29 @@ class Database:
             self.name,
         )
         return Statements(context, self._server.budgets.admission)
+
+    def _deployment(self) -> Deployment:
+        from cluster_core.coordinator.administration.context import Catalog
+        from cluster_core.coordinator.administration.databases import public_id
+        from cluster_core.coordinator.administration.service import CatalogAdministration
+
+        server, cluster_id = self._server, self._server.initial_cluster.cluster_id
+        catalog = Catalog(
+            server.users,
+            server.credentials,
+            server.database_catalog,
+            cluster_id,
+            lambda: server.member_directory.place_of(server.node_id).bolt_address,
+            lambda database: self.meta.for_database(database).mode().name == "open",
+        )
+        info = server.database_catalog.by_id(self.id)
+        return Deployment(
+            self.name,
+            public_id(cluster_id, self.id),
+            rfc3339(info.created_at) if info and info.created_at else None,
+            server.settings,
+            CatalogAdministration(catalog),
+        )
 
     @cached_property
     def searches(self) -> SearchIndexes:

@@ -38,12 +38,12 @@ class ReadyServers:
         self._peers: dict[NodeId, bool] = {}
         rpc.serve(_READY, self._serve)
 
-    def bolt_addresses(self) -> list[str]:
+    def bolt_addresses(self, among: set[NodeId] | None = None) -> list[str]:
         """Return the Bolt addresses of the connected members that are ready."""
         ready = {peer for peer in self._rpc.peers if self._peers.get(peer, True)}
         if self._own_state():
             ready.add(self._rpc.node_id)
-        return self._directory.bolt_addresses(ready)
+        return self._directory.bolt_addresses(ready if among is None else ready & among)
 
     def unreachable_bolt_addresses(self) -> list[str]:
         members = {member.node_id for member in self._directory.members}

@@ -11,11 +11,13 @@ from typing import Any
 import msgspec
 
 from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, Role
+from cluster_core.catalog.databases import DatabaseInfo, not_found
 from cluster_core.catalog.principals import UNRESTRICTED, key_principal
 from cluster_core.common.activity import RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.status import (
     BackupJobStatus,
     BackupStatus,
@@ -320,6 +322,17 @@ class FakeDatabase:
     async def terminate_transaction(self, id: str, **how: Any) -> Termination:
         self._note(("terminate", id), **how)
         return Termination(id, "shop", "terminated")
+
+    def database(self, name: str) -> FakeDatabase:
+        return self
+
+    async def find_database(self, name: str) -> DatabaseInfo:
+        if name != "neo4j":
+            raise not_found(name)
+        return DatabaseInfo(0, name, "online", Partitions(0, 64), 0)
+
+    def bolt_addresses_of(self, database: str) -> tuple[list[str], list[str]]:
+        return [], []
 
     async def ready_bolt_addresses(self) -> list[str]:
         return ["node1:7687"]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.cypher.errors import (
     CypherError,
     ErrorType,
@@ -26,7 +27,6 @@ from cluster_core.errors import (
     KotobaError,
     LoginThrottled,
     NoLeader,
-    NotFound,
     OutcomeUnknown,
     Overloaded,
     PasswordChangeRequired,
@@ -40,7 +40,7 @@ from cluster_core.graph.indexes.unique import describe_key
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized, problem_document
 
-__all__ = ["BadBookmark", "Interrupted", "NoDatabase", "WriteInReadMode", "failure_of"]
+__all__ = ["BadBookmark", "Interrupted", "WriteInReadMode", "failure_of"]
 
 _WITH_GQL: Final = Version(5, 7)
 _PROBLEM_FIELDS: Final = (
@@ -63,10 +63,6 @@ class BadBookmark(InvalidRequest):
 
 class WriteInReadMode(InvalidRequest):
     """A write statement was sent in read access mode."""
-
-
-class NoDatabase(NotFound):
-    pass
 
 
 class Interrupted(InvalidRequest):
@@ -121,7 +117,8 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     PasswordChangeRequired: _Code("ClientError.Security.CredentialsExpired", _RULE),
     LoginThrottled: _Code("ClientError.Security.AuthenticationRateLimit", _RULE),
     WriteInReadMode: _Code("ClientError.Statement.AccessMode", _RULE),
-    NoDatabase: _Code("ClientError.Database.DatabaseNotFound", _RULE),
+    DatabaseNotFound: _Code("ClientError.Database.DatabaseNotFound", _RULE),
+    DatabaseExists: _Code("ClientError.Database.ExistingDatabaseFound", _RULE),
     Interrupted: _Code("ClientError.Transaction.Terminated", _ROLLBACK),
     Terminated: _Code("ClientError.Transaction.Terminated", _ROLLBACK),
     NeedsImplicitTransaction: _Code("DatabaseError.Transaction.TransactionStartFailed", _RULE),

@@ -13,12 +13,13 @@ from secrets import token_hex
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.consistency import METADATA_KEY, Isolation, isolation_of
-from kotoba_server.bolt.failures import Interrupted, NoDatabase, WriteInReadMode, failure_of
+from kotoba_server.bolt.failures import Interrupted, WriteInReadMode, failure_of
 from kotoba_server.bolt.framing import Version, Violation, chunked
 from kotoba_server.bolt.messages import (
     IGNORED,
@@ -34,6 +35,7 @@ from kotoba_server.bolt.results import OpenResult, scalar_records
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
     NotificationFilter,
+    Servers,
     bookmark_of,
     greeting,
     routing_table,
@@ -51,6 +53,7 @@ from kotoba_server.gateway.access.authentication import PasswordUnchecked, basic
 from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.ports import CypherDatabase
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
@@ -64,16 +67,14 @@ GREETING_VALUES_MAX: Final = 200
 OUT_BYTES: Final = 64 << 10
 """Responses are buffered until no request is left or the buffer has this size."""
 
+_NAME_CHARACTERS_MAX: Final = 64
+"""One more than any database has, so that a longer name stays unknown."""
 _WITH_ELEMENT_IDS: Final = Version(5, 0)
 _COUNTED: Final = ("RUN", "COMMIT")
 """Messages counted in the request metrics. Failures are always counted."""
 
 _DONE: Final = success({})
 _HAS_MORE: Final = success({"has_more": True})
-
-
-def _no_database() -> NoDatabase:
-    return NoDatabase(f"Database does not exist. A cluster has one graph, {DATABASE}")
 
 
 class BoltHandler:
@@ -117,6 +118,10 @@ class BoltHandler:
         self._transaction: CypherTransaction | None = None
         self._session_database = DATABASE
         """The database that BEGIN or RUN names, or else the home database."""
+        self._transaction_database = DATABASE
+        self._begun = Options()
+        self._has_used_graph = False
+        """True once a statement of the transaction has fixed its database."""
         self._isolation = Isolation()
         self._default_filter = self._filter = NotificationFilter()
         """The notification filters of the connection and of the current transaction."""
@@ -211,7 +216,7 @@ class BoltHandler:
             case messages.Pull() | messages.Discard():
                 response = await self._take(request.wanted, sends=type(request) is messages.Pull)
             case messages.Begin():
-                self._begin(request.options)
+                await self._begin(request.options)
                 response = success({"db": self._session_database})
             case messages.Commit():
                 response = await self._commit()
@@ -302,10 +307,18 @@ class BoltHandler:
 
     # Statements and transactions.
 
-    def _begin(self, options: Options) -> None:
+    async def _begin(self, options: Options) -> None:
         self._admit()
-        self._apply_options(options)
-        self._transaction = self._database.begin_cypher(
+        await self._apply_options(options)
+        self._begun, self._has_used_graph = options, False
+        # A home database need not exist, and its user must still be able to send commands.
+        self._begin_on(
+            self._session_database if await self._has_session_graph() else SYSTEM_DATABASE
+        )
+
+    def _begin_on(self, database: str) -> None:
+        options, self._transaction_database = self._begun, database
+        self._transaction = self._served(database).begin_cypher(
             read_only=self._isolation.read_only,
             consistency=self._isolation.consistency,
             session=self._isolation.session,
@@ -326,8 +339,8 @@ class BoltHandler:
     async def _run(self, run: messages.Run) -> bytes:
         self._admit()
         if self._transaction is None:
-            self._apply_options(run.options)
-        statement = await self._database.prepare_cypher(
+            await self._apply_options(run.options)
+        statement = await self._served(self._session_database).prepare_cypher(
             run.statement, run.parameters, integer_ids=True
         )
         needs = statement.program.requirements
@@ -352,20 +365,23 @@ class BoltHandler:
         kind = statement.required_access
         writes = kind in ("write", "schema")
         with self._access.authorizing_statement(self._scope, statement, database):
-            if database != DATABASE and statement.program.requirements.uses_graph:
-                raise _no_database()  # a user's home database need not exist
             if writes and self._isolation.read_only:
                 advice = "use a write transaction"
                 if self._isolation.consistency != "strong":
                     advice += f"; one with read_your_writes as its {METADATA_KEY} only reads"
                 raise WriteInReadMode(f"Writing in read access mode not allowed: {advice}")
             if self._transaction is not None:
+                if not self._has_used_graph and statement.program.requirements.uses_graph:
+                    await self._move_transaction(database)
+                statement.program.requirements.require_transaction_on(
+                    self._transaction_database, self._session_database
+                )
                 self._commits = kind == "schema"
                 with self._interruptible():
                     return await self._transaction.run(statement)
             self._commits = writes
             with self._interruptible():
-                return await self._database.execute_cypher(
+                return await self._served(self._session_database).execute_cypher(
                     statement,
                     consistency=self._isolation.consistency,
                     session=self._isolation.session,
@@ -374,6 +390,15 @@ class BoltHandler:
                     stream=True,
                     client=self._new_client(options),
                 )
+
+    async def _move_transaction(self, database: str) -> None:
+        """Continue on the database of the first graph statement, which may name it with ``USE``."""
+        assert self._transaction is not None
+        self._has_used_graph = True
+        if database != self._transaction_database and self._transaction.is_open:
+            await self._database.find_database(database)
+            self._transaction.rollback()
+            self._begin_on(database)
 
     async def _commit(self) -> bytes:
         assert self._transaction is not None
@@ -455,23 +480,41 @@ class BoltHandler:
     async def _route(self, route: messages.Route) -> dict[str, Any]:
         self._admit()
         options = route.options or Options()
-        self._apply_options(Options(db=options.db, imp_user=options.imp_user))
-        return routing_table(
-            options.db,  # a driver files the table under this name, and looks it up under its own
-            await self._database.ready_bolt_addresses(),
-            route.context.get("address"),
-            self._driver,
-        )
+        await self._apply_options(Options(db=options.db, imp_user=options.imp_user))
+        name, servers = self._session_database, Servers(await self._database.ready_bolt_addresses())
+        if name != DATABASE and await self._has_session_graph():
+            servers = Servers(servers.ready, *self._database.bolt_addresses_of(name))
+        # A driver files the table under the name in the response, so that keeps its case.
+        return routing_table(options.db, name, servers, route.context.get("address"), self._driver)
 
-    def _apply_options(self, options: Options) -> None:
-        name = options.db.lower() if options.db else identity_of(self._scope).home or DATABASE
-        if options.db and name not in (DATABASE, SYSTEM_DATABASE):
-            raise _no_database()
-        self._session_database = name
+    async def _apply_options(self, options: Options) -> None:
+        named = options.db and options.db[:_NAME_CHARACTERS_MAX].lower()
+        self._session_database = named or identity_of(self._scope).home or DATABASE
+        if named and named != DATABASE:
+            await self._has_session_graph(is_required=True)
         if options.imp_user:
             raise Forbidden("Impersonation is not supported. Log on as that user")
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)
+
+    async def _has_session_graph(self, *, is_required: bool = False) -> bool:
+        """Return True if the session's database exists, and the client has access to it.
+
+        Only such a client learns that it is missing. The statements of any other are refused as
+        forbidden, whether or not it exists.
+        """
+        name = self._session_database
+        if name == SYSTEM_DATABASE or not identity_of(self._scope).may("access", name):
+            return False
+        try:
+            return name == DATABASE or bool(await self._database.find_database(name))
+        except DatabaseNotFound:
+            if is_required:
+                raise
+            return False
+
+    def _served(self, database: str) -> CypherDatabase:
+        return self._database if database == DATABASE else self._database.database(database)
 
     def _timeout_of(self, options: Options) -> int | None:
         longest = self._database.config.limits.cypher_timeout_ms_max

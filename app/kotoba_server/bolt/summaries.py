@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.release import VERSION
 from cluster_core.common.types import Timestamp
@@ -21,8 +20,8 @@ if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, PlanStep
 
 __all__ = [
-    "DATABASE",
     "NotificationFilter",
+    "Servers",
     "bookmark_of",
     "greeting",
     "routing_table",
@@ -62,16 +61,28 @@ def greeting(connection_id: str) -> dict[str, Any]:
     return {"server": agent, "connection_id": connection_id, "hints": hints}
 
 
+class Servers(NamedTuple):
+    """The addresses in a routing table. Any ready server can take any request."""
+
+    ready: Sequence[str]
+    holders: Sequence[str] = ()
+    """Those with a replica of the database, which read it without a further hop."""
+    leaders: Sequence[str] = ()
+
+
 def routing_table(
-    database: str | None, advertised: Sequence[str], dialled: object, driver: str
+    database: str | None, home: str, servers: Servers, dialled: object, driver: str
 ) -> dict[str, Any]:
     """Build the response to ROUTE. If only wildcard addresses are known, use ``dialled``."""
-    is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in advertised)
-    addresses = [dialled] if is_nameless and isinstance(dialled, str) else advertised
-    servers = [{"role": role, "addresses": addresses} for role in ("ROUTE", "READ", "WRITE")]
+    is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in servers.ready)
+    if is_nameless and isinstance(dialled, str):
+        servers = Servers([dialled])
+    readers = servers.holders or servers.ready
+    roles = {"ROUTE": servers.ready, "READ": readers, "WRITE": servers.leaders or readers}
+    listed = [{"role": role, "addresses": addresses} for role, addresses in roles.items()]
     ttl = ROUTING_TTL_S if database else HOME_ROUTING_TTL_S
-    home = None if driver in _KEEP_UNNAMED_TABLES else DATABASE
-    return {"rt": {"ttl": ttl, "db": database or home, "servers": servers}}
+    name = database or (None if driver in _KEEP_UNNAMED_TABLES else home)
+    return {"rt": {"ttl": ttl, "db": name, "servers": listed}}
 
 
 def bookmark_of(session: Timestamp) -> str:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
 
+from cluster_core.common.activity import database_of_transaction
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.time_slice import TimeSlice
@@ -323,8 +324,10 @@ class DataHandlers:
                 raise invalid("header.idempotency-key", "does not apply inside a transaction")
             statement = await self._database.prepare_cypher(request.statement, parameters)
             kind = statement.required_access
-            database = statement.program.requirements.database_in(database_of(scope))
+            needs = statement.program.requirements
+            database = needs.database_in(database_of(scope))
             with self._access.authorizing_statement(scope, statement, database):
+                needs.require_transaction_on(database_of_transaction(transaction.id), database)
                 running = transaction.run(statement)
                 # A schema command commits at once, so it must not be cancelled.
                 return await (running if kind == "schema" else while_connected(receive, running))

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, Protocol
 
 from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.memory import MemoryBudget
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, CypherTransaction, Statement
     from cluster_core.cypher.values import Datum
 
-__all__ = ["Database", "EventSubscription", "WriteConsistency"]
+__all__ = ["CypherDatabase", "Database", "EventSubscription", "WriteConsistency"]
 
 WriteConsistency = Literal["strong", "eventual"]
 
@@ -62,7 +63,52 @@ class EventSubscription(Protocol):
     def close(self) -> None: ...
 
 
-class Database(Protocol):
+class CypherDatabase(Protocol):
+    """Runs the statements of a session on one database."""
+
+    async def prepare_cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Datum] | None = None,
+        *,
+        integer_ids: bool = False,
+    ) -> Statement:
+        """Prepare a statement, which tells the access that it needs, without running it."""
+        ...
+
+    async def execute_cypher(
+        self,
+        statement: str | Statement,
+        parameters: Mapping[str, Datum] | None = None,
+        *,
+        consistency: Consistency = "strong",
+        as_of: Timestamp | None = None,
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+        idempotency_key: str | None = None,
+        principal: str = "",
+        timeout_ms: int | None = None,
+        integer_ids: bool = False,
+        stream: bool = False,
+        client: ClientInfo | None = None,
+    ) -> CypherResult: ...
+
+    def begin_cypher(
+        self,
+        *,
+        read_only: bool = False,
+        consistency: Consistency = "strong",
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+        timeout_ms: int | None = None,
+        eager_constraints: bool = False,
+        integer_ids: bool = False,
+        stream: bool = False,
+        client: ClientInfo | None = None,
+    ) -> CypherTransaction: ...
+
+
+class Database(CypherDatabase, Protocol):
     """One server of the cluster. Every method may raise a KotobaError."""
 
     @property
@@ -144,33 +190,6 @@ class Database(Protocol):
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
     ) -> Explanation: ...
 
-    async def prepare_cypher(
-        self,
-        statement: str,
-        parameters: Mapping[str, Datum] | None = None,
-        *,
-        integer_ids: bool = False,
-    ) -> Statement:
-        """Prepare a statement, which tells the access that it needs, without running it."""
-        ...
-
-    async def execute_cypher(
-        self,
-        statement: str | Statement,
-        parameters: Mapping[str, Datum] | None = None,
-        *,
-        consistency: Consistency = "strong",
-        as_of: Timestamp | None = None,
-        session: Timestamp | None = None,
-        max_staleness_ms: int | None = None,
-        idempotency_key: str | None = None,
-        principal: str = "",
-        timeout_ms: int | None = None,
-        integer_ids: bool = False,
-        stream: bool = False,
-        client: ClientInfo | None = None,
-    ) -> CypherResult: ...
-
     async def search(
         self,
         index: str,
@@ -186,20 +205,6 @@ class Database(Protocol):
         timeout_ms: int | None = None,
         client: ClientInfo | None = None,
     ) -> SearchResult: ...
-
-    def begin_cypher(
-        self,
-        *,
-        read_only: bool = False,
-        consistency: Consistency = "strong",
-        session: Timestamp | None = None,
-        max_staleness_ms: int | None = None,
-        timeout_ms: int | None = None,
-        eager_constraints: bool = False,
-        integer_ids: bool = False,
-        stream: bool = False,
-        client: ClientInfo | None = None,
-    ) -> CypherTransaction: ...
 
     async def running_transactions(
         self, *, client: ClientInfo | None = None
@@ -277,6 +282,12 @@ class Database(Protocol):
     def addresses(self) -> Collection[str]:
         """Return the members' HTTP addresses; empty before bootstrap."""
         ...
+
+    def database(self, name: str) -> CypherDatabase: ...
+
+    async def find_database(self, name: str) -> DatabaseInfo: ...
+
+    def bolt_addresses_of(self, database: str) -> tuple[Sequence[str], Sequence[str]]: ...
 
     async def ready_bolt_addresses(self) -> Sequence[str]:
         """Return the Bolt addresses of the members that serve requests. Raises Unavailable."""

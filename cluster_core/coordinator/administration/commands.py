@@ -6,9 +6,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, Users
 from cluster_core.common.principals import Privilege
 from cluster_core.coordinator.administration.context import Request
+from cluster_core.coordinator.administration.databases import create_database, drop_database
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 
@@ -80,6 +82,8 @@ _COMMANDS: Final = {
     "REVOKE ROLE": _Command("revoke role", partial(_of_role, Users.revoke_roles)),
     "GRANT PRIVILEGE": _Command("grant privilege", partial(_of_privileges, Users.grant)),
     "REVOKE PRIVILEGE": _Command("revoke privilege", partial(_of_privileges, Users.revoke)),
+    "CREATE DATABASE": _Command("create the specified database", create_database),
+    "DROP DATABASE": _Command("delete the specified database", drop_database),
 }
 
 
@@ -87,11 +91,13 @@ async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> 
     """Execute the command ``name``, and return False if it changed nothing."""
     for argument, value in arguments.items():
         values = value if argument in _LISTS else [value]
-        if argument not in _FLAGS and any(type(item) is not str for item in values):
+        if argument not in (*_FLAGS, "options") and any(type(item) is not str for item in values):
             raise type_error(f"the parameters of {name} must be strings")
     command = _COMMANDS[name]
     try:
         return await command.change(request, **arguments)
+    except (DatabaseExists, DatabaseNotFound):
+        raise
     except (AlreadyExists, InvalidRequest, NotFound) as error:
         subject = f" '{arguments['name'][:_NAME_SHOWN_MAX]}'" if "name" in arguments else ""
         reason = error.detail.replace(subject, "") if subject else error.detail

@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.users import Users
 from cluster_core.common.activity import ClientInfo
 
-__all__ = ["Catalog", "Request"]
+__all__ = ["Catalog", "Request", "Row"]
+
+Row: TypeAlias = dict[str, Any]
+"""A row of a listing, by the names of its columns."""
 
 
 class Catalog(NamedTuple):
     users: Users
     credentials: CredentialTable
+    databases: Databases
     cluster_id: str
     bolt_address: Callable[[], str | None]
-    is_writable: Callable[[], bool]
-    """Returns False on a standby, on a fenced primary and during a restore."""
+    is_writable: Callable[[int], bool]
+    """Takes a database's id. False on a standby, on a fenced primary and during a restore."""
 
 
 class Request(NamedTuple):

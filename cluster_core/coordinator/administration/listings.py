@@ -20,15 +20,14 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.catalog.principals import Principals, key_principal
 from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, PUBLIC, Grant, User, UserRole
-from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
-from cluster_core.coordinator.administration.context import Request
+from cluster_core.coordinator.administration.context import Request, Row
+from cluster_core.coordinator.administration.databases import completion, listed_databases
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.errors import Forbidden
 
-__all__ = ["LISTINGS", "Row"]
-
-Row: TypeAlias = dict[str, Any]
+__all__ = ["LISTINGS"]
 
 
 # Users and roles.
@@ -255,45 +254,6 @@ async def _executors(request: Request, database: str, *user: str | None) -> list
     return [_of_principal(principal, database) for principal in principals]
 
 
-# Databases.
-
-
-def _database(request: Request, name: str) -> Row:
-    """Describe a database as this server sees it."""
-    catalog = request.catalog
-    is_writable = catalog.is_writable()
-    return {
-        "name": name,
-        "type": "system" if name == SYSTEM_DATABASE else "standard",
-        "aliases": [],
-        "access": "read-write" if is_writable else "read-only",
-        "databaseID": catalog.cluster_id,
-        "address": catalog.bolt_address(),
-        "role": "primary",
-        "writer": is_writable,
-        "requestedStatus": "online",
-        "currentStatus": "online",
-        "statusMessage": "",
-        "default": name == DATABASE,
-        "home": name == (request.client.principal.home or DATABASE),
-        "constituents": [],
-        "options": {},
-    }
-
-
-async def _databases(request: Request, *name: str | None) -> list[Row]:
-    """List the databases that the client may access. Everyone may access ``system``."""
-    if None in name:
-        raise type_error("the name of a database must be a string")
-    principal = request.client.principal
-    return [
-        _database(request, known)
-        for known in (DATABASE, SYSTEM_DATABASE)
-        if all(known == str(wanted).lower() for wanted in name)
-        if known == SYSTEM_DATABASE or principal.may("access", known)
-    ]
-
-
 LISTINGS: Final[dict[str, Callable[..., Awaitable[list[Row]]]]] = {
     "users": _users,
     "current user": _current_user,
@@ -304,8 +264,11 @@ LISTINGS: Final[dict[str, Callable[..., Awaitable[list[Row]]]]] = {
     "user privileges": partial(_privileges, _held_by_users),
     "user privileges as commands": partial(_commands, _held_by_users),
     "executors": _executors,
-    "databases": _databases,
-    "default database": lambda request: _databases(request, DATABASE),
-    "home database": lambda request: _databases(request, request.client.principal.home or DATABASE),
+    "completion": completion,
+    "databases": listed_databases,
+    "default database": lambda request: listed_databases(request, DATABASE),
+    "home database": lambda request: listed_databases(
+        request, request.client.principal.home or DATABASE
+    ),
 }
 """Each takes the request, and the arguments that the parser gave."""

@@ -7,8 +7,8 @@ from typing import Any
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.coordinator.administration.commands import execute
-from cluster_core.coordinator.administration.context import Catalog, Request
-from cluster_core.coordinator.administration.listings import LISTINGS, Row
+from cluster_core.coordinator.administration.context import Catalog, Request, Row
+from cluster_core.coordinator.administration.listings import LISTINGS
 
 __all__ = ["CatalogAdministration"]
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.ids import integer_id
@@ -55,8 +54,13 @@ TABLE: Final = (
         body=lambda node: list(node.current_labels()),
         reads_records=True,
     ),
-    # A cluster has one database, so every element belongs to it.
-    Function("db.nameFromElementId", (Kind.STRING,), Kind.STRING, body=lambda _: DATABASE),
+    Function(  # a statement sees only the elements of its own database
+        "db.nameFromElementId",
+        (Kind.STRING,),
+        Kind.STRING,
+        body=lambda context, _: context.database,
+        needs_context=True,
+    ),
     Function("properties", (_KEYED,), Kind.MAP, body=_properties, reads_records=True),
     Function("keys", (_KEYED,), Kind.LIST, body=lambda it: [*_properties(it)], reads_records=True),
     Function("type", (Kind.RELATIONSHIP,), Kind.STRING, body=lambda it: it.type),

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Protocol
 
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Digest
 from cluster_core.cypher.coercion import coerced
@@ -30,6 +31,7 @@ class FunctionContext:
     """Returns an element's CID digest. Only the store can compute that of a new element."""
     integer_ids: bool = False
     """``id()`` returns an integer instead of the CID. Plans are shared by both modes."""
+    database: str = DATABASE
 
 
 class Meter(Protocol):

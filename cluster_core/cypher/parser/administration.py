@@ -13,8 +13,8 @@ from typing import Final, TypeAlias
 
 from cluster_core.cypher.parser.clauses import Administration
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
-from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Parameter
-from cluster_core.cypher.parser.lexer import END, PARAMETER, STRING
+from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, MapOf, Parameter
+from cluster_core.cypher.parser.lexer import END, NUMBER, PARAMETER, STRING
 from cluster_core.cypher.parser.token_stream import TokenStream
 
 __all__ = ["administration_command", "shown_administration"]
@@ -230,6 +230,40 @@ def _privilege(parser: TokenStream, preposition: str) -> _Arguments:
     return arguments | {"roles": _names(parser)}
 
 
+# Databases.
+
+
+def _waiting(parser: TokenStream) -> _Arguments:
+    """A command always waits, for at most its timeout. ``WAIT`` adds a result."""
+    if parser.accept("NOWAIT") or not parser.accept("WAIT"):
+        return {}
+    if parser.accept(NUMBER) and not parser.accept("SEC"):
+        _accept_noun(parser, "SECOND")
+    return {"waits": Constant(True)}
+
+
+def _create_database(parser: ExpressionParser, *, replace: bool = False) -> _Arguments:
+    arguments = _created(parser, _database(parser), replace=replace)
+    if parser.key == "TOPOLOGY":
+        raise parser.unsupported("every database has the cluster's replication factor")
+    arguments["options"] = MapOf([], [])
+    if parser.accept("OPTIONS"):
+        if parser.key not in ("{", PARAMETER):
+            raise parser.unexpected("a map or a parameter")
+        arguments["options"] = parser.postfixed()
+    return arguments | _waiting(parser)
+
+
+def _drop_database(parser: TokenStream) -> _Arguments:
+    arguments = {"name": _database(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+    for words in (("RESTRICT",), ("CASCADE", "ALIAS"), ("CASCADE", "ALIASES")):
+        parser.accept(*words)  # there are no aliases
+    if parser.key == "DUMP":
+        raise parser.unsupported("DUMP DATA is not supported: take a backup before the drop")
+    parser.accept("DESTROY", "DATA")
+    return arguments | _waiting(parser)
+
+
 # The tables of commands.
 
 _Reader: TypeAlias = Callable[[ExpressionParser], _Arguments]
@@ -259,13 +293,21 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
     "REVOKE PRIVILEGE": dict.fromkeys(
         ("REVOKE", "REVOKE GRANT"), partial(_privilege, preposition="FROM")
     ),
+    "CREATE DATABASE": {
+        "CREATE DATABASE": _create_database,
+        "CREATE OR REPLACE DATABASE": partial(_create_database, replace=True),
+    },
+    "DROP DATABASE": {"DROP DATABASE": _drop_database},
 }
 """For each command: the words that can begin it, and the parser of the rest."""
 
 _VERBS: Final = ("CREATE", "CREATE OR REPLACE", "DROP", "ALTER", "RENAME")
 _REFUSALS: Final = {
-    "a cluster has one graph, and no commands that manage databases": (
-        *product((*_VERBS, "START", "STOP"), ("DATABASE", "COMPOSITE DATABASE")),
+    "a database can be created and dropped, but not altered, renamed, stopped or started": (
+        *product(("ALTER", "RENAME", "START", "STOP"), ("DATABASE",)),
+    ),
+    "there are no aliases or composite databases": (
+        *product(_VERBS, ("COMPOSITE DATABASE",)),
         *product((*_VERBS, "SHOW"), ("ALIAS", "ALIASES")),
     ),
     "DENY is not supported: a user may do only what a role is granted, so revoke that instead": (

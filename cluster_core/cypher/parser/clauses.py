@@ -241,6 +241,7 @@ class Administration(Placed):
     name: str
     """Such as ``CREATE USER``."""
     arguments: dict[str, Expression]
+    """Besides those of the command, ``waits`` is present after ``WAIT``."""
 
 
 @dataclass(slots=True)

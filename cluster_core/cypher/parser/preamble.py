@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias
 
-from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
-from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser.lexer import NUMBER
 from cluster_core.cypher.parser.token_stream import TokenStream
 
@@ -64,11 +62,7 @@ def use_clause(parser: TokenStream) -> str | None:
         return None
     if parser.key == "GRAPH" and parser.tokens[parser.position + 1].is_name:
         parser.take()
-    start = parser.token.start
     name = ".".join(parser.separated(lambda: parser.name("the name of a database"), "."))
-    if name.lower() not in (DATABASE, SYSTEM_DATABASE):
-        message = (
-            f"a cluster has one graph, so USE can name only the database `{DATABASE}` or `system`"
-        )
-        raise syntax_error("UnsupportedFeature", message, start)
+    if parser.key == "(":
+        raise parser.unsupported("USE takes the name of a database, and no function")
     return name.lower()

@@ -98,7 +98,7 @@ def shown_schema(parser: ExpressionParser) -> tuple[str, list[Expression]] | Non
 
 def _drop(parser: ExpressionParser) -> DropIndex:
     if parser.key not in ("INDEX", "CONSTRAINT"):
-        raise parser.unexpected("`INDEX`, `CONSTRAINT`, `USER` or `ROLE`")
+        raise parser.unexpected("`INDEX`, `CONSTRAINT`, `USER`, `ROLE` or `DATABASE`")
     is_constraint = parser.take().key == "CONSTRAINT"
     return DropIndex(_name(parser), is_constraint, parser.accept("IF", "EXISTS"))
 

@@ -50,7 +50,7 @@ _NAMES: Final = {
     "gds.util.": "the algo.* procedures yield the nodes themselves",
     "gds.": "the Graph Data Science library is not available; SHOW PROCEDURES lists algo.*",
     "genai.": "compute embeddings in the application, and pass them as parameters",
-    "graph.": "a cluster has one graph, and no composite databases",
+    "graph.": "there are no composite databases",
     "dbms.security.": "write a command, such as CREATE USER, ALTER USER or SHOW USERS",
     "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",

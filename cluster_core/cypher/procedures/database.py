@@ -52,7 +52,7 @@ async def _ping(store: Store) -> Records:
 
 async def _info(store: Store) -> Records:
     deployment = store.deployment()
-    return [[deployment.cluster_id, deployment.database, None]]
+    return [[deployment.database_id, deployment.database, deployment.created_at]]
 
 
 async def _check_setting(store: Store, name: str | None, value: str | None) -> Records:
@@ -95,7 +95,7 @@ TABLE: Final = (
         {},
         dict.fromkeys(("id", "name", "creationDate"), _TEXT),
         _info,
-        "Returns the id of the cluster and the name of its database.",
+        "Returns the id, the name and the creation time of the database.",
         privilege="access",
     ),
     Procedure(

@@ -472,7 +472,24 @@ async def test_keep_alives_are_sent_while_a_request_is_received_or_executed(
     assert [(await wire.next())[0] for _ in range(3)] == [OK, "RECORD", OK]
 
 
-@pytest.mark.parametrize("name", ["neo4j", "system"])
+@pytest.mark.parametrize(
+    ("preferred", "readers", "writers"),
+    [(("ab", "b"), "ab", "b"), (("ab", ""), "ab", "ab"), (("", ""), "abc", "abc")],
+)
+async def test_the_routing_table_prefers_holders_and_leaders(
+    port, database, monkeypatch, preferred, readers, writers
+):
+    monkeypatch.setattr(database, "find_database", AsyncMock())
+    monkeypatch.setattr(database, "ready_bolt_addresses", AsyncMock(return_value=[*"abc"]))
+    monkeypatch.setattr(database, "bolt_addresses_of", lambda _: tuple(map(list, preferred)))
+    wire = await port.client("reader")
+    wire.say((ROUTE, {}, [], {"db": "shop"}))
+    servers = (await wire.next())[1]["rt"]["servers"]
+    roles = {entry["role"]: "".join(entry["addresses"]) for entry in servers}
+    assert roles == {"ROUTE": "abc", "READ": readers, "WRITE": writers}
+
+
+@pytest.mark.parametrize("name", ["neo4j", "Neo4j", "system"])
 async def test_the_routing_table_names_the_requested_database(port, name):
     wire = await port.client("reader")
     wire.say((ROUTE, {}, [], {"db": name}))

@@ -277,7 +277,7 @@ async def test_no_password_is_logged_listed_explained_or_cached(caplog, monkeypa
     )
     async with single_node(config) as node:
         registry, seen = node.node.activity.local, []
-        end_statement = type(probe := registry.begin(ClientInfo())).end_statement
+        end_statement = type(probe := registry.begin(ClientInfo(), "neo4j")).end_statement
         probe.end()
 
         def end_slowly(activity, statement, error, elapsed_ms=None):

@@ -261,7 +261,7 @@ async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
         ("gds.shortestPath.dijkstra.stream('g')", "use algo.dijkstra"),
         ("gds.graph.project('g', '*', '*')", "need no projection"),
         ("algo.wcc(gds.util.asNode(1))", "yield the nodes themselves"),
-        ("algo.wcc(graph.names())", "a cluster has one graph"),
+        ("algo.wcc(graph.names())", "no composite databases"),
         ("genai.vector.encodeBatch([], 'p', {})", "compute embeddings in the application"),
         ("dbms.security.createUser('a', 'b')", "CREATE USER"),
     ],

@@ -71,7 +71,7 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("CREATE CONSTRAINT ON (n:A) ASSERT n.a IS UNIQUE", "REQUIRE n.key IS UNIQUE"),
         ("CREATE INDEX ON :A(a)", "CREATE INDEX FOR"),
         ("DROP INDEX ON :A(a)", "by their names"),
-        ("CREATE DATABASE movies", "one graph"),
+        ("CREATE DATABASE movies OPTIONS {a: COUNT { () }}", "cannot read the graph"),
         ("DENY WRITE ON GRAPH * TO a", "revoke that instead"),
         (":schema", "shells"),
         ("BEGIN", "use a driver"),

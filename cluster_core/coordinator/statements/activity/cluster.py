@@ -9,15 +9,18 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
 
 from cluster_core.common.activity import (
+    SYSTEM_DATABASE,
     ClientInfo,
     RunningTransaction,
     RunningTransactions,
     Termination,
+    database_of_transaction,
 )
 from cluster_core.common.deadlines import within
 from cluster_core.common.time_slice import in_chunks
@@ -67,11 +70,13 @@ class ClusterActivity:
         request = _request(client, ids)
         found, unreachable = await self._ask_peers(_LIST, request)
         found += await self._describe(request)
+        found = [running for running in found if _may_see(client, running.id)]
         return RunningTransactions(sorted(found, key=lambda one: -one.elapsed_ms), unreachable)
 
     async def terminate(self, client: ClientInfo, ids: Sequence[str]) -> list[Termination]:
         """Return a result for each distinct id. What the client may not see is not found."""
-        request, wanted = _request(client, ids), dict.fromkeys(ids)
+        wanted = dict.fromkeys(ids)
+        request = _request(client, list(filter(partial(_may_see, client), ids)))
         found = self._terminate(request)
         unreachable: list[NodeId] = []
         if len(found) < len(wanted):
@@ -132,6 +137,11 @@ class ClusterActivity:
         for result in results:
             log.info("termination of %s %s: %s", result.id, reason, result.outcome)
         return results
+
+
+def _may_see(client: ClientInfo, transaction: str) -> bool:
+    database = database_of_transaction(transaction)
+    return database == SYSTEM_DATABASE or client.principal.sees(database)
 
 
 def _request(client: ClientInfo, ids: Sequence[str] | None) -> _ActivityRequest:

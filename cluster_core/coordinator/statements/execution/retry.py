@@ -87,12 +87,13 @@ async def prepare_statement(
     context: StatementContext,
     text: str,
     parameters: Mapping[str, Datum] | None,
+    database: str,
     *,
     integer_ids: bool,
 ) -> Statement:
     """Parse and bind ``text``. Errors carry their position in it."""
     try:
-        program = await prepare(text, context.limits, context.router.database)
+        program = await prepare(text, context.limits, database)
     except CypherError as error:
         raise error.locate(text) from None
     now_ms = wall_of(context.clock.beyond(margin=0, lead=0))
@@ -112,7 +113,7 @@ async def execute(
     context: StatementContext, statement: Statement, store: SnapshotStore, *, stream: bool = False
 ) -> Table:
     functions = FunctionContext(
-        statement.now_ms, context.random, store.digest_of, statement.integer_ids
+        statement.now_ms, context.random, store.digest_of, statement.integer_ids, context.database
     )
     try:
         with limiting_values(context.limits):

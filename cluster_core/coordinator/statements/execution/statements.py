@@ -11,13 +11,14 @@ still be in flight. The first to arrive wins.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
-from functools import partial
+from functools import cached_property, partial
 from hashlib import sha256
 
 from msgspec.structs import replace
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.deadlines import in_ms, left_ms
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versions import TERMINATED_ERROR
@@ -72,10 +73,22 @@ class Statements:
         self._notifier = Notifier(context)
         self.columns = context.columns
 
+    @cached_property
+    def of_system(self) -> Statements:
+        """The entry point of ``system``. It shares these subsystems, but uses no graph."""
+        deployment = self._context.deployment._replace(database=SYSTEM_DATABASE)
+        context = dataclasses.replace(
+            self._context, database=SYSTEM_DATABASE, deployment=deployment
+        )
+        return Statements(context, self._admission)
+
     async def prepare(
-        self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool = False
+        self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool, database: str
     ) -> Statement:
-        return await prepare_statement(self._context, text, parameters, integer_ids=integer_ids)
+        """Prepare a statement for a session on ``database``, which need not exist."""
+        return await prepare_statement(
+            self._context, text, parameters, database, integer_ids=integer_ids
+        )
 
     def begin(
         self,

@@ -153,7 +153,11 @@ class OpenTransaction:
             prepared = statement
             if isinstance(prepared, str):
                 prepared = await prepare_statement(
-                    self._context, prepared, parameters, integer_ids=self._integer_ids
+                    self._context,
+                    prepared,
+                    parameters,
+                    self._context.database,
+                    integer_ids=self._integer_ids,
                 )
             self._require_allowed(prepared)
             is_first, self._has_run = not self._has_run, True
@@ -405,6 +409,7 @@ class OpenTransaction:
         return InvalidRequest("this transaction has ended")
 
     def _require_allowed(self, statement: Statement) -> None:
+        statement.program.requirements.require_transaction_on(self._context.database)
         if self._is_read_only and statement.program.access != "read":
             raise InvalidRequest("a read-only transaction cannot write")
         is_autonomous = statement.program.is_autonomous and not self._has_run

@@ -1,0 +1,114 @@
+"""Commands that create and drop databases, and the rows of ``SHOW DATABASES``."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any, Final
+
+from cluster_core.catalog.database_table import DatabaseInfo, valid_name
+from cluster_core.catalog.databases import PARTITIONS_MAX, DatabaseExists, DatabaseNotFound
+from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
+from cluster_core.common.hlc import wall_of
+from cluster_core.coordinator.administration.context import Request, Row
+from cluster_core.cypher.errors import type_error
+from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
+from cluster_core.graph.model.temporal import DateTime
+
+__all__ = ["completion", "create_database", "drop_database", "listed_databases", "public_id"]
+
+_DAY_MS: Final = 86_400_000
+_STATUSES: Final = {
+    "online": ("online", "online", ""),
+    "restoring": ("online", "starting", "It is being restored."),
+    "dropping": ("offline", "stopping", "It is being dropped."),
+}
+"""Neo4j's requested and current status for each state, and its message."""
+
+
+async def create_database(
+    request: Request, name: str, or_replace: bool, if_not_exists: bool, options: Any
+) -> bool:
+    """A replacement is a drop and then a creation, so its arguments are validated first."""
+    name, partition_count = valid_name(name), _partition_count(options)
+    if or_replace:
+        await drop_database(request, name, if_exists=True)
+    try:
+        await request.catalog.databases.create(name, partition_count, request.deadline)
+    except AlreadyExists:
+        if if_not_exists:
+            return False
+        failure = f"Failed to create the specified database '{name}'"
+        raise DatabaseExists(f"{failure}: Database already exists.") from None
+    return True
+
+
+def _partition_count(options: Any) -> int:
+    if type(options) is not dict or options.keys() - {"partitions"}:
+        raise InvalidRequest("OPTIONS takes a map whose only key is `partitions`")
+    count = options.get("partitions", 1)
+    if type(count) not in (int, float) or count not in range(1, PARTITIONS_MAX + 1):
+        raise InvalidRequest(f"`partitions` must be a whole number from 1 to {PARTITIONS_MAX:,}")
+    return int(count)  # JavaScript sends a float
+
+
+async def drop_database(request: Request, name: str, if_exists: bool) -> bool:
+    with suppress(NotFound):
+        await request.catalog.databases.drop(name, request.deadline)
+        return True
+    if if_exists:
+        return False
+    failure = f"Failed to delete the specified database '{name[:63]}'"
+    raise DatabaseNotFound(f"{failure}: Database does not exist.")
+
+
+async def completion(request: Request) -> list[Row]:
+    """The result of ``WAIT``. A command returns only when it is complete, so this is one row."""
+    address = request.catalog.bolt_address()
+    return [{"address": address, "state": "CaughtUp", "message": "caught up", "success": True}]
+
+
+def public_id(cluster_id: str, database: int) -> str:
+    """Return the id that clients see. It differs from that of a dropped namesake."""
+    return f"{cluster_id}-{database}" if database else cluster_id
+
+
+async def listed_databases(request: Request, *name: str | None) -> list[Row]:
+    """List the databases that the client may see, by name. Everyone sees ``system``."""
+    if None in name:
+        raise type_error("the name of a database must be a string")
+    known = await request.catalog.databases.recent(request.deadline)
+    rows = [_standard(request, info) for info in known if request.client.principal.sees(info.name)]
+    rows.append(_row(request, SYSTEM_DATABASE, "online", 0) | {"type": "system"})
+    chosen = (row for row in rows if not name or row["name"] == str(name[0]).lower())
+    return sorted(chosen, key=lambda row: row["name"])
+
+
+def _standard(request: Request, info: DatabaseInfo) -> Row:
+    days, milliseconds = divmod(wall_of(info.created_at), _DAY_MS)
+    return _row(request, info.name, info.state, info.id) | {
+        "databaseID": public_id(request.catalog.cluster_id, info.id),
+        "creationTime": DateTime(days, milliseconds * 1_000_000, 0) if info.created_at else None,
+        "options": {"partitions": info.partitions.count},
+    }
+
+
+def _row(request: Request, name: str, state: str, database: int) -> Row:
+    """Describe a database as this server sees it. ``database`` is the id whose mode applies."""
+    is_writable = state == "online" and request.catalog.is_writable(database)
+    requested, current, message = _STATUSES[state]
+    return {
+        "name": name,
+        "type": "standard",
+        "aliases": [],
+        "access": "read-write" if is_writable else "read-only",
+        "address": request.catalog.bolt_address(),
+        "role": "primary",
+        "writer": is_writable,
+        "requestedStatus": requested,
+        "currentStatus": current,
+        "statusMessage": message,
+        "default": name == DATABASE,
+        "home": name == (request.client.principal.home or DATABASE),
+        "constituents": [],
+        "options": {},
+    }
