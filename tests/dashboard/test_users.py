@@ -65,4 +65,4 @@ def test_a_user_signs_in_changes_the_password_and_signs_out(visitor, cluster):
     assert not [url for url in urls if "cret" in url]
 
     sign_in(page, "bob", "bobs-secret")  # who has no role
-    expect(page.get_by_role("alert").filter(has_text="MATCH")).to_be_visible()
+    expect(page.get_by_role("alert").filter(has_text="lacks")).to_be_visible()
