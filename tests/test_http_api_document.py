@@ -42,7 +42,8 @@ def test_every_endpoint_and_parameter_is_documented() -> None:
     text = DOCUMENT.read_text()
     document: dict[str, Any] = json.loads((ROOT / "openapi" / "openapi.json").read_text())
     for path, operations in document["paths"].items():
-        assert path.replace("{partition}", "{number}") in text, path
+        plain = path.replace("/databases/{database}/", "/")
+        assert plain.replace("{partition}", "{number}") in text, path
         for operation in operations.values():
             for parameter in operation.get("parameters", ()):
                 assert parameter["name"] in text, (path, parameter["name"])

@@ -81,7 +81,7 @@ class _RateLimitedLog:
             ),
             "client": f"{client[0]}:{client[1]}",
             "method": _escaped(scope.get("method", "WEBSOCKET")),
-            "path": _escaped(scope["path"]),
+            "path": _escaped(scope.get("given_path") or scope["path"]),
             "request_id": request_id_of(scope).decode(),
         }
         if statement:

@@ -87,6 +87,9 @@ class DatabaseMetrics(NamedTuple):
     total: int
     opened: int
     partitions: PartitionsStatus
+    leads: int
+    replicas: int
+    """The partitions that this server leads, and those that it holds."""
     lag_ms: Mapping[str, float]
     queued_operations: int
     operations_processed: int

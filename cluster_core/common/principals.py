@@ -60,6 +60,10 @@ class Principal:
         """Return True if the principal may learn that ``database`` exists, and how it fares."""
         return self.is_admin or self.may("access", database)
 
+    @property
+    def sees_all(self) -> bool:
+        return self.sees(ALL_DATABASES)
+
 
 UNRESTRICTED: Final = Principal(
     "", "", ("admin",), {ALL_DATABASES: frozenset(PRIVILEGES)}, is_admin=True

@@ -380,6 +380,8 @@ class MoveStatus(msgspec.Struct, kw_only=True):
     """
     copied_bytes: int
     """Snapshot bytes received so far."""
+    database: str = "neo4j"
+    """The database of the partition."""
 
 
 class RebalancingStatus(msgspec.Struct, kw_only=True):

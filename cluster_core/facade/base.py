@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from copy import copy
+from typing import Self
+
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import Engine
+from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.common.types import (
+    GroupId,
     Timestamp,
 )
 from cluster_core.errors import (
@@ -18,6 +24,7 @@ from cluster_core.errors import (
 from cluster_core.server.database import Database
 from cluster_core.server.health import (
     ServerView,
+    groups_of,
 )
 from cluster_core.server.lifecycle import Lifecycle
 from cluster_core.server.server import Server
@@ -30,6 +37,16 @@ class FacadeBase:
 
     config: ClusterConfig
     lifecycle: Lifecycle
+    _viewer: Principal = UNRESTRICTED
+
+    def seen_by(self, principal: Principal) -> Self:
+        """Return this object with reports that omit the databases that ``principal`` may not see.
+
+        It authorizes nothing.
+        """
+        view = copy(self)
+        view._viewer = principal
+        return view
 
     def now(self) -> Timestamp:
         """Return a timestamp above every one that this server has seen."""
@@ -96,6 +113,10 @@ class FacadeBase:
     def _selected(self) -> DatabaseInfo | None:
         """The database that reports are limited to. None stands for the whole cluster."""
         return None
+
+    def _reported_groups(self) -> Collection[GroupId]:
+        """Return the groups of the partitions that reports cover."""
+        return groups_of(self.node, self._selected, self._viewer)
 
     def _deadline(self, timeout_ms: int | None) -> float:
         limits = self.config.limits

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.catalog.databases import DatabaseInfo, not_found
+from cluster_core.common.activity import database_of_transaction
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.facade.base import FacadeBase
 from cluster_core.facade.data import DataApi
@@ -49,6 +50,9 @@ class DatabaseHandle(DataApi, SearchApi, IndexApi, PartitionApi, RestoreApi, Sta
     @property
     def _open_in_any_state(self) -> Database:
         return self.lifecycle.node.databases.of(self._selected)
+
+    def _covers(self, transaction: str) -> bool:
+        return database_of_transaction(transaction) == self.name
 
     def _bus(self) -> EventBus:
         return self._open_in_any_state.bus

@@ -11,7 +11,6 @@ from cluster_core.facade.base import FacadeBase
 from cluster_core.server.health import (
     absolute_partition,
     distribution_of,
-    groups_of,
     partition_status,
 )
 from cluster_core.topology.placement.distribution import DistributionStats
@@ -49,7 +48,7 @@ class PartitionApi(FacadeBase):
 
     async def get_distribution_stats(self) -> DistributionStats:
         """Return how evenly replicas and leaderships are distributed, in this server's view."""
-        return distribution_of(self.node, groups_of(self.node, self._selected))
+        return distribution_of(self.node, self._reported_groups())
 
     async def move_partition(
         self, partition: int, source: NodeName, target: NodeName, *, timeout_ms: int | None = None

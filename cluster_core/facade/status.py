@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 from cluster_core.common.metrics import DatabaseMetrics, ServerMetrics
-from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.common.status import (
     ClusterStatus,
     HealthStatus,
@@ -20,6 +19,7 @@ from cluster_core.server.health import (
     cautions_of,
     groups_of,
     health_of,
+    leaders_of,
     partitions_of,
     readiness_of,
     replication_lag_ms,
@@ -34,22 +34,21 @@ class StatusApi(FacadeBase):
 
     async def get_status(self) -> ClusterStatus:
         """Return the status of the servers and of this database, as this server sees it."""
-        return status_of(self.observed, self._selected)
+        return status_of(self.observed, self._selected, self._viewer)
 
     async def check_health(self) -> HealthStatus:
         """Report whether the cluster is healthy and whether this server can serve."""
-        return health_of(self.observed, self._selected)
+        return health_of(self.observed, self._selected, self._viewer)
 
-    async def issues(self, *, principal: Principal = UNRESTRICTED) -> list[Issue]:
+    async def issues(self) -> list[Issue]:
         """Return the problems of the cluster and their remedies, most severe first.
 
-        All reachable servers are queried, for at most two seconds. The problems of a database are
-        left out unless ``principal`` may access it.
+        All reachable servers are queried, for at most two seconds.
         """
         selected = self._selected
 
         def is_shown(name: str) -> bool:
-            return (selected is None or name == selected.name) and principal.sees(name)
+            return (selected is None or name == selected.name) and self._viewer.sees(name)
 
         return issues_in(await self.lifecycle.examine(is_shown))
 
@@ -79,7 +78,7 @@ class StatusApi(FacadeBase):
     async def measure(self) -> ServerMetrics:
         """Return this server's metrics. Raises Unavailable until it has joined a cluster."""
         node = self.node
-        opened = node.databases.opened.values()
+        opened, groups = node.databases.opened.values(), groups_of(node)
         return ServerMetrics(
             syncs=node.host.syncs,
             flushes=node.host.flushes,
@@ -102,7 +101,9 @@ class StatusApi(FacadeBase):
             databases=DatabaseMetrics(
                 len(node.database_catalog.list()),
                 len(opened),
-                partitions_of(node, groups_of(node, None)),
+                partitions_of(node, groups),
+                sum(leader == node.node_id for leader in leaders_of(node, groups).values()),
+                sum(node.node_id in node.tables[group].nodes for group in groups),
                 replication_lag_ms(node),
                 sum(replica.queued for replica in node.host.replicas.values()),
                 node.databases.processed(),

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Literal
 
+from msgspec.structs import replace
+
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.status import (
     ListedMember,
@@ -32,7 +34,6 @@ from cluster_core.facade.partitions import PartitionApi
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.server.health import (
     distribution_of,
-    groups_of,
     members_status,
 )
 from cluster_core.topology.membership.members import Member
@@ -49,7 +50,7 @@ class TopologyApi(PartitionApi):
 
     async def members(self, *, removed: bool = False) -> MembersStatus:
         """Return the members that this server knows; with ``removed``, former ones too."""
-        return members_status(self.node, removed=removed)
+        return members_status(self.node, removed=removed, viewer=self._viewer)
 
     def addresses(self) -> list[str]:
         """Return the client addresses of the members; empty before bootstrap."""
@@ -103,7 +104,7 @@ class TopologyApi(PartitionApi):
         InvalidRequest.
         """
         await self.change_member(node_id, virtual_nodes=virtual_nodes, timeout_ms=timeout_ms)
-        return distribution_of(self.node, groups_of(self.node, None))
+        return distribution_of(self.node, self._reported_groups())
 
     add_server = add_node
     """The standard name of :meth:`add_node`: it concerns a server, not a node of the graph."""
@@ -186,7 +187,10 @@ class TopologyApi(PartitionApi):
 
     async def rebalancing(self, *, timeout_ms: int | None = None) -> RebalancingStatus:
         """Return the progress of running replica moves and the number left. Raises NoLeader."""
-        return await self.node.progress.status(self._deadline(timeout_ms))
+        status = await self.node.progress.status(self._deadline(timeout_ms))
+        return replace(
+            status, moving=[move for move in status.moving if self._viewer.sees(move.database)]
+        )
 
     async def rebalance(self, *, timeout_ms: int | None = None) -> RebalancingStatus:
         """Resume rebalancing if it is paused, run it at once, and return the moves in progress.

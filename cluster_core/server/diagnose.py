@@ -86,7 +86,7 @@ class Diagnostics:
         small = [peer for peer, (report, _) in told.items() if report.is_column_cache_too_small]
         without_disk = await self._caches_without_disk(small, within(ANSWERS_S))
         everything = node.database_catalog.list()
-        groups = groups_of(node, None)
+        groups = groups_of(node)
         leaders, redundancy = leaders_of(node, groups), redundancy_of(node, groups)
         lacking = _Lacking(set(redundancy.under_replicated), set(redundancy.too_few_voters))
         databases = {

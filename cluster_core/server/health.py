@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from cluster_core.catalog.databases import DatabaseInfo
@@ -16,6 +17,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import wall_of
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, StorageState
+from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.common.release import VERSION
 from cluster_core.common.status import (
     ClusterStatus,
@@ -47,6 +49,7 @@ from cluster_core.common.types import (
 from cluster_core.errors import NotFound
 from cluster_core.replication.mode import ModeName
 from cluster_core.replication.replica import Replica
+from cluster_core.server.database import Database
 from cluster_core.server.redundancy import meta_voters, redundancy_of
 from cluster_core.server.repair import damage_in
 from cluster_core.server.server import Server
@@ -118,20 +121,28 @@ class ServerView(NamedTuple):
         return self.founded is not None and self.founded.host.storage_error is None
 
 
-def groups_of(node: Server, database: DatabaseInfo | None) -> Collection[GroupId]:
-    """Return the groups of the partitions of ``database``, or of all databases."""
-    if database is not None:
-        return database.partitions.groups
-    return {group: None for group in node.tables if group != META_GROUP}.keys()
+def groups_of(
+    node: Server, database: DatabaseInfo | None = None, viewer: Principal = UNRESTRICTED
+) -> Collection[GroupId]:
+    """Return the groups of ``database``, or of all databases, as far as ``viewer`` sees them."""
+    databases = node.database_catalog.list() if database is None else [database]
+    seen = (info.partitions.groups for info in databases if viewer.sees(info.name))
+    return dict.fromkeys(chain.from_iterable(seen)).keys()
 
 
-def status_of(cluster: ServerView, database: DatabaseInfo | None = None) -> ClusterStatus:
-    """Return the status of the servers and of one database, by default ``neo4j``."""
+def status_of(
+    cluster: ServerView, database: DatabaseInfo | None = None, viewer: Principal = UNRESTRICTED
+) -> ClusterStatus:
+    """Return the status of the servers and of one database, by default ``neo4j``.
+
+    To a ``viewer`` who may not see that database, it has no partitions. Clients of any database
+    find the servers this way.
+    """
     node = cluster.founded
     if node is None:
         return _status_before_bootstrap(cluster)
     database = database or node.database_catalog.default
-    groups = database.partitions.groups
+    groups = groups_of(node, database, viewer)
     meta = node.host.replicas.get(META_GROUP)
     leader = node.router.leader(META_GROUP)
     return ClusterStatus(
@@ -142,9 +153,11 @@ def status_of(cluster: ServerView, database: DatabaseInfo | None = None) -> Clus
         term=0 if meta is None else meta.raft.term,
         membership=_membership(node, groups),
         partitions=partitions_of(node, groups),
-        replication=_replication(node, database),
+        replication=_replication(
+            node, groups, node.databases.opened.get(database.id) if groups else None
+        ),
         storage=_storage(cluster),
-        mode=_mode(node, database),
+        mode=_mode(node, database) if groups else "open",
         pins=node.backups.pins.known(),
         follow=node.following.known(),
         upgrade=node.cluster_version.status(),
@@ -250,10 +263,12 @@ def _listed(members: Iterable[Member]) -> list[Member]:
     return sorted(members, key=lambda member: listing_order(member.node_id))
 
 
-def members_status(node: Server, *, removed: bool = False) -> MembersStatus:
+def members_status(
+    node: Server, *, removed: bool = False, viewer: Principal = UNRESTRICTED
+) -> MembersStatus:
     """Return the member list as known here; with ``removed``, former members too."""
     members = node.member_directory.members
-    groups = groups_of(node, None)
+    groups = groups_of(node, None, viewer)
     led, held = Counter(leaders_of(node, groups).values()), _replica_counts(node, groups)
     return MembersStatus(
         version=members.version,
@@ -304,10 +319,11 @@ def distribution_of(node: Server, groups: Collection[GroupId]) -> DistributionSt
     return distribution(layout, leaders_of(node, groups).values())
 
 
-def _replication(node: Server, database: DatabaseInfo) -> ReplicationStatus:
-    found = map(node.host.replicas.get, (META_GROUP, *database.partitions.groups))
+def _replication(
+    node: Server, groups: Collection[GroupId], opened: Database | None
+) -> ReplicationStatus:
+    found = map(node.host.replicas.get, (META_GROUP, *groups))
     replicas = [replica for replica in found if replica is not None]
-    opened = node.databases.opened.get(database.id)
     lags = replication_lag_ms(node, replicas)
     bound_ms = node.config.membership.failure_timeout_ms
     return ReplicationStatus(
@@ -347,19 +363,21 @@ def _storage(cluster: ServerView) -> StorageStatus:
     )
 
 
-def health_of(cluster: ServerView, database: DatabaseInfo | None = None) -> HealthStatus:
+def health_of(
+    cluster: ServerView, database: DatabaseInfo | None = None, viewer: Principal = UNRESTRICTED
+) -> HealthStatus:
     """Report the health of the servers, and of one database or all.
 
     ``can_serve`` concerns only this server, so that one dead peer or one leaderless database does
     not take every server out of a load balancer.
     """
-    status = status_of(cluster, database)
+    status = status_of(cluster, database, viewer)
     if cluster.founded is None:
         reason = cluster.trouble or "this server has not joined a cluster yet"
         return HealthStatus(
             is_healthy=False, failed_nodes_count=0, reasons=[reason], can_serve=False
         )
-    groups = groups_of(cluster.founded, database)
+    groups = groups_of(cluster.founded, database, viewer)
     leaderless = sum(leader is None for leader in leaders_of(cluster.founded, groups).values())
     reasons = [task.describe(cluster.node_id) for task in cluster.failing_tasks]
     reasons += [one.describe() for one in status.storage.damage if one.state != "repaired"]
@@ -385,9 +403,7 @@ def health_of(cluster: ServerView, database: DatabaseInfo | None = None) -> Heal
     elif status.leader is None:
         reasons.append("the meta group has no leader")
     if status.mode == "restoring":
-        subject = (
-            "the database" if len(cluster.founded.database_catalog.list()) > 1 else "the cluster"
-        )
+        subject = "the database" if database is not None else "the cluster"
         reasons.append(f"{subject} is being restored and serves no queries")
     reasons += [
         f"the disk of {name_of(name)} {'is full' if state == 'full' else 'failed'}"

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from hashlib import sha256
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, Self
 
 import msgspec
 
@@ -18,6 +18,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.principals import Principal
 from cluster_core.common.status import (
     BackupJobStatus,
     BackupStatus,
@@ -189,6 +190,7 @@ class FakeDatabase:
             missing=[],
         )
         self.subscription = FakeSubscription()
+        self.catalog = {"neo4j": DatabaseInfo(0, "neo4j", "online", Partitions(0, 64), 0)}
         self.api_keys: dict[bytes, ApiKey] = {}
         self.cut_off = False
         self.cypher_may_end = asyncio.Event()
@@ -322,14 +324,6 @@ class FakeDatabase:
     async def terminate_transaction(self, id: str, **how: Any) -> Termination:
         self._note(("terminate", id), **how)
         return Termination(id, "shop", "terminated")
-
-    def database(self, name: str) -> FakeDatabase:
-        return self
-
-    async def find_database(self, name: str) -> DatabaseInfo:
-        if name != "neo4j":
-            raise not_found(name)
-        return DatabaseInfo(0, name, "online", Partitions(0, 64), 0)
 
     def bolt_addresses_of(self, database: str) -> tuple[list[str], list[str]]:
         return [], []
@@ -587,6 +581,28 @@ class FakeDatabase:
             ),
             storage=StorageStatus(state="ok", disk_bytes=123, disk_free_bytes=456),
         )
+
+    async def databases(self) -> list[DatabaseInfo]:
+        return list(self.catalog.values())
+
+    async def find_database(self, name: str) -> DatabaseInfo:
+        if name.lower() not in self.catalog:
+            raise not_found(name)
+        return self.catalog[name.lower()]
+
+    async def create_database(self, name: str, partition_count: int = 1) -> DatabaseInfo:
+        info = DatabaseInfo(len(self.catalog), name, "online", Partitions(64, partition_count), 1)
+        return self.catalog.setdefault(name, info)
+
+    async def drop_database(self, name: str) -> DatabaseInfo:
+        return self.catalog.pop((await self.find_database(name)).name)
+
+    def database(self, name: str) -> Self:
+        self._note("database", name=name)
+        return self
+
+    def seen_by(self, principal: Principal) -> Self:
+        return self
 
     async def check_health(self) -> HealthStatus:
         self._note("health")

@@ -25,6 +25,7 @@ from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation
 from kotoba_server.gateway.access import Access, client_of, database_of, identity_of, used_by
+from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.entity_reads import (
     await_strong,
     is_explicitly_strong,
@@ -136,7 +137,7 @@ class DataHandlers:
             # Clients drop Authorization when they follow a redirect to another server, and a
             # browser (which sends Origin) may not follow it at all.
             forward = self._forward_default or bool(identity_of(scope).id) or b"origin" in headers
-        result = await self._database.execute_operation(
+        result = await served_by(scope, self._database).execute_operation(
             operation,
             consistency=parameters.consistency,
             idempotency_key=idempotency_key,
@@ -166,7 +167,7 @@ class DataHandlers:
         batch = await self._read_batch(body, time_slice, is_ndjson=media_type == NDJSON)
         if not batch.operations:
             return await batch_response(batch.results([]), session, time_slice)
-        tried = await self._database.execute_batch(
+        tried = await served_by(scope, self._database).execute_batch(
             batch.operations,
             consistency=parameters.consistency,
             idempotency_key=idempotency_key,
@@ -206,7 +207,7 @@ class DataHandlers:
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
         time_slice = self._bodies.time_slice()
-        result = await self._database.execute_transaction(
+        result = await served_by(scope, self._database).execute_transaction(
             await read_transaction(body, self._limits, self._operation_bytes_max, time_slice),
             idempotency_key=idempotency_key,
             principal=self._access.principal(scope, idempotency_key),
@@ -218,7 +219,7 @@ class DataHandlers:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
         times = times_of(request, headers, self._limits)
-        pending = self._database.execute_query(
+        pending = served_by(scope, self._database).execute_query(
             await request.to_plan(),
             consistency=request.consistency,
             as_of=times.as_of,
@@ -273,7 +274,9 @@ class DataHandlers:
         headers = headers_of(scope)
         times = times_of(request, headers, self._limits)
         idempotency_key = idempotency_key_of(headers)
-        statement = await self._database.prepare_cypher(request.statement, parameters)
+        statement = await served_by(scope, self._database).prepare_cypher(
+            request.statement, parameters
+        )
         kind = statement.required_access
         only_reads = kind in ("read", "load")
         if only_reads:  # clients cannot tell, so they send a key with every statement
@@ -284,7 +287,7 @@ class DataHandlers:
         client.wants_notifications = True
         database = statement.program.requirements.database_in(database_of(scope))
         with self._access.authorizing_statement(scope, statement, database):
-            running = self._database.execute_cypher(
+            running = served_by(scope, self._database).execute_cypher(
                 statement,
                 consistency=request.consistency,
                 as_of=times.as_of,
@@ -309,7 +312,9 @@ class DataHandlers:
     def begin(self, scope: Scope, timeout_ms: int | None) -> str:
         """Begin an explicit transaction, and return its id."""
         with self._access.audit.noting_refusals(scope):
-            return self.transactions.begin(client_of(scope), timeout_ms)
+            return self.transactions.begin(
+                served_by(scope, self._database), client_of(scope), timeout_ms
+            )
 
     async def _in_transaction(
         self, scope: Scope, receive: Receive, request: CypherRequest, parameters: dict[str, Datum]
@@ -322,7 +327,9 @@ class DataHandlers:
                     raise invalid(name, "does not apply inside a transaction")
             if idempotency_key_of(headers_of(scope)) is not None:
                 raise invalid("header.idempotency-key", "does not apply inside a transaction")
-            statement = await self._database.prepare_cypher(request.statement, parameters)
+            statement = await served_by(scope, self._database).prepare_cypher(
+                request.statement, parameters
+            )
             kind = statement.required_access
             needs = statement.program.requirements
             database = needs.database_in(database_of(scope))
@@ -335,7 +342,7 @@ class DataHandlers:
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:
         query_string = scope["query_string"]
         response = await read_entity(
-            self._database,
+            served_by(scope, self._database),
             Vertex,
             scope["path"].rpartition("/")[2],
             parameters_of(query_string, NodeParameters) if query_string else _READ_DEFAULTS,

@@ -16,7 +16,7 @@ from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.scan.plan import Blocks, Get, Query
 from cluster_core.scan.results import BlockRow, QueryResult, ServedConsistency
-from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.ports import Graph
 from kotoba_server.gateway.problems import HttpResponse, invalid
 from kotoba_server.gateway.rendering.responses import entity_response
 from kotoba_server.gateway.schemas.reads import EdgeParameters, NodeParameters, ReadParameters
@@ -46,7 +46,7 @@ def timeout_of(
 
 
 def read(
-    database: Database, query: Query, parameters: ReadParameters, session: Timestamp | None
+    database: Graph, query: Query, parameters: ReadParameters, session: Timestamp | None
 ) -> Coroutine[Any, Any, QueryResult]:
     """Execute ``query`` with the consistency that ``parameters`` and the session require."""
     as_of = parameters.as_of
@@ -82,7 +82,7 @@ async def await_strong(pending: Awaitable[QueryResult]) -> QueryResult:
 
 
 async def read_entity(
-    database: Database,
+    database: Graph,
     kind: type[Vertex | Edge],
     cid: str,
     parameters: NodeParameters,
@@ -128,7 +128,7 @@ class FoundBlocks(NamedTuple):
 
 
 async def read_blocks(
-    database: Database, query: Blocks, session: Timestamp | None, timeout_ms: int | None
+    database: Graph, query: Blocks, session: Timestamp | None, timeout_ms: int | None
 ) -> FoundBlocks:
     """Read blocks from any replica, which is safe because they are content-addressed. Only a
     missing block needs a strong read.

@@ -32,14 +32,16 @@ from kotoba_server.gateway.access import OPEN, ROLES, Access
 from kotoba_server.gateway.access.authentication import PasswordUnchecked
 from kotoba_server.gateway.access.origin_checks import MemberCors, OriginChecks, has_origin
 from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix
+from kotoba_server.gateway.access.roles import SIGNED_IN
 from kotoba_server.gateway.access.websockets import serve_socket
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
 from kotoba_server.gateway.data_handlers import DataHandlers
+from kotoba_server.gateway.databases import document_prefix, without_prefix
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.parsing.bodies import Bodies, release_body
 from kotoba_server.gateway.parsing.parameter_memory import ParameterMemory
-from kotoba_server.gateway.paths import NODE_PREFIX
+from kotoba_server.gateway.paths import DATABASE_PREFIX, NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
@@ -54,6 +56,7 @@ from kotoba_server.gateway.routes import (
     activity,
     backups,
     cypher,
+    databases,
     delete_all,
     distribution,
     entities,
@@ -75,6 +78,7 @@ from kotoba_server.gateway.routes.dependencies import no_parameters
 from kotoba_server.gateway.routes.docs import add_docs
 from kotoba_server.gateway.schemas.events import event_schemas
 from kotoba_server.gateway.schemas.keys import document_access
+from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.status import Root
 from kotoba_server.gateway.schemas.values import add_number_formats
 from kotoba_server.request_ids import with_id
@@ -92,6 +96,8 @@ Values: null, bool, int (64 bits), float (finite), string, lists of these, bytes
 `{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, dates, times and
 durations as `{"/": {"date": "1984-10-11"}}`, and points as
 `{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`.
+
+Routes serve the database `neo4j`. `/v1/databases/{database}/<rest>` is `/v1/<rest>` in another.
 
 `WS /v1/events` sends events as JSON text (`EventMessage`): cluster events, and every change to
 the graph. Its AsyncAPI document is at `/asyncapi.json`.
@@ -157,6 +163,7 @@ class _Api(FastAPI):
             document = super().openapi()
             document["components"]["schemas"].update(event_schemas())
             document_access(document, ROLES)
+            document_prefix(document, problems("not_found")[404])
             add_number_formats(document)
         return super().openapi()
 
@@ -200,6 +207,7 @@ def create_api() -> FastAPI:
         indexes.router,
         restore.router,
         standby.router,
+        databases.router,
         keys.router,
         activity.router,
         entities.fast_router,
@@ -291,7 +299,10 @@ class Gateway:
             scope = self._proxy.rewritten(scope)
         if scope["type"] == "lifespan":
             await self.api(scope, receive, send)
-        elif scope["type"] == "websocket":
+            return
+        if DATABASE_PREFIX in scope["path"]:
+            scope = without_prefix(scope, self.database)
+        if scope["type"] == "websocket":
             await serve_socket(self.api, self.origins, self.access, scope, receive, send)
         elif has_origin(scope):
             await self._pages(scope, receive, send)
@@ -322,14 +333,29 @@ class Gateway:
 
     async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
         send = self.access.audit.audited(scope, send)
+        serve = self._serve_named if "served" in scope else self._serve
         try:
             if "request_id" in scope:
-                await with_id(self._serve, scope, receive, send)
+                await with_id(serve, scope, receive, send)
             else:
-                await self._serve(scope, receive, send)
+                await serve(scope, receive, send)
         finally:
             self.access.leave(scope)
             release_body(scope)
+
+    async def _serve_named(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Wait until this server knows the database, which another may just have created.
+
+        A Cypher statement is authorized and looked up later, and a restore may create its database.
+        """
+        if scope["state"]["need"] is not SIGNED_IN and not scope["path"].endswith("/v1/restore"):
+            try:
+                await self.database.find_database(scope["database"])
+            except KotobaError as error:
+                await to_fastapi(response := error_response(error, scope))(scope, receive, send)
+                self.metrics.observe("other", scope["method"], response.status, 0.0)
+                return
+        await self._serve(scope, receive, send)
 
     def _serve(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         path: str = scope["path"]
@@ -419,7 +445,7 @@ async def _handle_http(request: Request, exception: Exception) -> Response:
     scope = request.scope
     error: KotobaError
     if exception.status_code == 404:
-        error = NotFound(f"There is nothing at {scope['path'][:200]}")
+        error = NotFound(f"There is nothing at {scope.get('given_path', scope['path'])[:200]}")
     elif exception.status_code == 405:
         allow = _methods_of(scope)
         error = MethodNotAllowed(f"This path supports only {', '.join(allow)}", allow=allow)

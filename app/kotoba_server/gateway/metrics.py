@@ -25,6 +25,7 @@ from prometheus_client.core import (
 from cluster_core.common.metrics import (
     BUCKETS_S,
     ColumnCacheMetrics,
+    DatabaseMetrics,
     Durations,
     MemoryMetrics,
     SearchMetrics,
@@ -78,7 +79,9 @@ class Metrics:
         """Render all metrics in the Prometheus text format."""
         families = [*self._gateway_metrics(), *_server_metrics(database)]
         if database.status is not None:
-            families += _cluster_metrics(database.status)
+            families += _cluster_metrics(
+                database.status, _totals(database.status, database.measures)
+            )
         if database.measures is not None:
             families += _work_metrics(database.measures)
         families += _under_old_names(families)
@@ -142,26 +145,42 @@ def _server_metrics(database: DatabaseState) -> Iterator[Metric]:
         )
 
 
-def _cluster_metrics(status: ClusterStatus) -> Iterator[Metric]:
-    replication, members, partitions = status.replication, status.membership, status.partitions
+def _totals(status: ClusterStatus, measures: ServerMetrics | None) -> DatabaseMetrics:
+    """Return the totals over all databases; for a server that has not joined, its status."""
+    if measures is not None and measures.databases is not None:
+        return measures.databases
+    own = next((node for node in status.membership.nodes if node.node_id == status.node_id), None)
+    return DatabaseMetrics(
+        total=1,
+        opened=0,
+        partitions=status.partitions,
+        leads=own.leads if own else 0,
+        replicas=own.replicas if own else 0,
+        lag_ms=status.replication.replication_lag_ms,
+        queued_operations=status.replication.total_queued_operations,
+        operations_processed=status.replication.operations_processed,
+    )
+
+
+def _cluster_metrics(status: ClusterStatus, totals: DatabaseMetrics) -> Iterator[Metric]:
+    members, partitions = status.membership, totals.partitions
     node = InfoMetricFamily("kotoba_node", "Name and version of this server.")
     node.add_metric((), {"node_id": status.node_id, "version": status.version})
     yield node
     yield _counter(
         "kotoba_operations_processed",
         "Operations that succeeded for clients of this server.",
-        replication.operations_processed,
+        totals.operations_processed,
     )
     yield _gauge(
         "kotoba_operations_in_flight",
         "Operations in progress in partitions that this server leads.",
-        replication.total_queued_operations,
+        totals.queued_operations,
     )
-    own = next((node for node in members.nodes if node.node_id == status.node_id), None)
-    yield _gauge("kotoba_partitions", "Partitions of the cluster.", partitions.partition_count)
-    yield _gauge(
-        "kotoba_partitions_led", "Partitions that this server leads.", own.leads if own else 0
-    )
+    yield _gauge("kotoba_databases", "Databases of the cluster.", totals.total)
+    yield _gauge("kotoba_databases_open", "Databases that this server has opened.", totals.opened)
+    yield _gauge("kotoba_partitions", "Partitions of all databases.", partitions.partition_count)
+    yield _gauge("kotoba_partitions_led", "Partitions that this server leads.", totals.leads)
     yield _gauge(
         "kotoba_partitions_without_leader",
         "Partitions with no live leader known to this server; they accept no writes.",
@@ -177,7 +196,7 @@ def _cluster_metrics(status: ClusterStatus) -> Iterator[Metric]:
         "Partitions with a move under way or planned.",
         partitions.moving,
     )
-    yield _gauge("kotoba_replicas", "Replicas on this server.", own.replicas if own else 0)
+    yield _gauge("kotoba_replicas", "Replicas on this server.", totals.replicas)
     yield _gauge(
         "kotoba_meta_leader",
         "1 if this server leads the meta group (members, indexes and keys); else 0.",
@@ -197,7 +216,7 @@ def _cluster_metrics(status: ClusterStatus) -> Iterator[Metric]:
         "kotoba_replication_lag_seconds",
         "Lag of a peer's slowest replica among the partitions that this server leads.",
         "peer",
-        {peer: ms / 1_000 for peer, ms in sorted(replication.replication_lag_ms.items())},
+        {peer: ms / 1_000 for peer, ms in sorted(totals.lag_ms.items())},
     )
     storage = status.storage
     yield _gauges(

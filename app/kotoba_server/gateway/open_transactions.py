@@ -15,7 +15,7 @@ from cluster_core.common.activity import ClientInfo
 from cluster_core.common.principals import Privilege
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.gateway.access.admission import require_still
-from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.problems import RateLimited
 
 if TYPE_CHECKING:
@@ -39,11 +39,10 @@ class OpenTransactions:
     """
 
     def __init__(self, database: Database) -> None:
-        self._database = database
         self._limits = database.config.limits
         self._entries: dict[str, _Entry] = {}
 
-    def begin(self, client: ClientInfo, timeout_ms: int | None) -> str:
+    def begin(self, database: Graph, client: ClientInfo, timeout_ms: int | None) -> str:
         """Begin a transaction, and return its id. Raises RateLimited or Overloaded."""
         limits = self._limits
         live = {key: entry for key, entry in self._entries.items() if entry.transaction.is_open}
@@ -54,7 +53,7 @@ class OpenTransactions:
             detail = f"This API key or user already has {own} open transactions (key_reads_max)"
             raise RateLimited(detail)
         client.wants_notifications = True
-        transaction = self._database.begin_cypher(
+        transaction = database.begin_cypher(
             timeout_ms=timeout_ms and min(timeout_ms, limits.cypher_timeout_ms_max),
             eager_constraints=True,
             client=client,

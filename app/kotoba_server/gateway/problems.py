@@ -257,7 +257,8 @@ def _location(error: NotLeader, address: str, scope: Mapping[str, Any]) -> str:
     nonce = error.extra.get("nonce")
     if nonce and "nonce=" not in query:
         query = f"{query}&nonce={nonce}" if query else f"nonce={nonce}"
-    url = f"{scope.get('scheme', 'http')}://{address}{quote(scope['path'])}"
+    path = scope.get("given_path") or scope["path"]
+    url = f"{scope.get('scheme', 'http')}://{address}{quote(path)}"
     return f"{url}?{query}" if query else url
 
 

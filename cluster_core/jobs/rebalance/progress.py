@@ -17,6 +17,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
@@ -154,8 +155,11 @@ class Progress:
             for group, table in sorted(self._placements.tables.items())
             if group != META_GROUP and not table.settled
         }
+        owners = {group: self._placements.databases.owners[group] for group in moving}
         copies = await self._ask_leaders(list(moving))
-        return [_move(group, table, copies.get(group)) for group, table in moving.items()]
+        return [
+            _move(owners[group], group, table, copies.get(group)) for group, table in moving.items()
+        ]
 
     async def _ask_leaders(self, groups: list[GroupId]) -> dict[GroupId, _Copies]:
         led: dict[NodeId, list[GroupId]] = {}
@@ -216,11 +220,14 @@ def _stranded(holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable]) -
     )
 
 
-def _move(group: GroupId, table: GroupTable, copies: _Copies | None) -> MoveStatus:
+def _move(
+    owner: DatabaseInfo, group: GroupId, table: GroupTable, copies: _Copies | None
+) -> MoveStatus:
     """Build a move's status. ``copies`` is None if its leader did not respond."""
     leaving = [node for one, node in table.members.items() if one not in table.wanted]
     return MoveStatus(
-        partition=group - 1,
+        database=owner.name,
+        partition=owner.partitions.relative(group - 1),
         sources=[name_of(node) for node in leaving],
         targets=[] if copies is None else [name_of(node) for node in copies.targets],
         step="waiting" if copies is None else copies.step,

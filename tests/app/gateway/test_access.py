@@ -31,6 +31,7 @@ OPERATIONS = [
     (method.upper(), path)
     for path, operations in create_api().openapi()["paths"].items()
     for method in operations
+    if not path.startswith("/v1/databases/{database}/")  # test_database_isolation.py has these
 ]
 CREATE = {"op": "create_node", "labels": ["Person"]}
 

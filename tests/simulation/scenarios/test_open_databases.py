@@ -119,11 +119,12 @@ def test_the_sweep_opens_a_database_to_recover_its_transaction_and_no_other():
     async def scenario(world):
         shop, idle = await created(world, "shop", "idle", partitions=3)
         node = world.nodes[0]
-        for server in world.nodes:
-            await rows(server, "shop", TEXTS, count=1)
-        committing = HeldUp(node.founded.databases.of(shop).executor._transactions, "_commit")
+        for partition in shop.partitions:
+            await rows(leading(world, partition + 1)[0], "shop", TEXTS, count=1)
+        opened = [server.founded.databases.opened[shop.id] for server in world.nodes]
+        held = [HeldUp(database.executor._transactions, "_commit") for database in opened]
         writing = asyncio.ensure_future(rows(node, "shop", "MATCH (t:Text) SET t.n = 1"))
-        await committing.begun()
+        await world.until(lambda: any(commit._begun.is_set() for commit in held), 5, "it commits")
         await asyncio.sleep(0.2)
         for server in world.nodes:
             await server.crash()

@@ -7,6 +7,7 @@ from typing import Any
 
 from rich.console import Console, RenderableType
 
+from cluster_core.common.activity import DATABASE
 from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, duration, page, show, table
 from kotoba_server.cli.connection.single_request import request
@@ -43,7 +44,9 @@ def _page(status: dict[str, Any]) -> RenderableType:
     made = table("partition", "from", "to", "how far", right=("partition",))
     for move in status["moving"]:
         sources, targets = " ".join(move["sources"]), " ".join(move["targets"])
-        made.add_row(str(move["partition"]), sources, targets, _step(move))
+        owner = move.get("database", DATABASE)
+        partition = f"{'' if owner == DATABASE else owner} {move['partition']}".lstrip()
+        made.add_row(partition, sources, targets, _step(move))
     return page(notices, made)
 
 

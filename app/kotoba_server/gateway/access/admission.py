@@ -24,7 +24,7 @@ from kotoba_server.gateway.access.authentication import (
     identity_of,
 )
 from kotoba_server.gateway.access.rate_limits import RateLimits, TokenBucket
-from kotoba_server.gateway.access.roles import Need, RouteTable, authorize
+from kotoba_server.gateway.access.roles import SIGNED_IN, Need, RouteTable, authorize, require_seen
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import Forbidden, RateLimited
 
@@ -87,6 +87,8 @@ class Access:
         identity = state["identity"] = self._authenticator.identify(scope, need)
         state["need"] = need
         authorize(identity, need, database_of(scope))
+        if "served" in scope and need is not SIGNED_IN:
+            require_seen(identity, scope["database"])
         if identity.id:
             self._count(identity, scope, need)
         return identity

@@ -27,6 +27,7 @@ __all__ = [
     "Need",
     "RouteTable",
     "authorize",
+    "require_seen",
 ]
 
 WEBSOCKET: Final = "WEBSOCKET"
@@ -63,6 +64,8 @@ OPEN: Final = Need(None)
 WATCH: Final = Need("reader", may_be_old=True)
 """Met by every user and key, because clients find the servers through the status."""
 WATCH_DATABASE: Final = Need("reader", ("access",), may_be_old=True)
+WATCH_ALL: Final = Need("reader", may_be_old=True)
+"""Met by those who may access every database, since the response adds them up."""
 WATCH_OWN: Final = Need("reader")
 SIGNED_IN: Final = Need("reader")
 """Met even by a user who must change the password. Each statement is authorized separately."""
@@ -83,7 +86,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/dashboard"): OPEN,
     ("GET", "/dashboard/{file:path}"): OPEN,
     ("GET", "/"): WATCH,
-    ("GET", "/metrics"): WATCH,
+    ("GET", "/metrics"): WATCH_ALL,
     ("GET", "/metrics/targets"): WATCH,
     ("GET", "/v1/status"): WATCH,
     ("GET", "/v1/health"): WATCH,
@@ -91,9 +94,9 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/v1/members"): WATCH,
     ("GET", "/v1/rebalance"): WATCH,
     ("GET", "/v1/distribution"): WATCH_DATABASE,
-    ("GET", "/v1/partitions"): WATCH,
+    ("GET", "/v1/partitions"): WATCH_DATABASE,
     ("GET", "/v1/partitions/of"): WATCH_DATABASE,
-    ("GET", "/v1/partitions/{partition}"): WATCH,
+    ("GET", "/v1/partitions/{partition}"): WATCH_DATABASE,
     ("GET", "/v1/nodes/{cid}"): READ,
     ("GET", "/v1/nodes/{cid}/edges"): READ,
     ("GET", "/v1/nodes/{cid}/history"): READ,
@@ -143,6 +146,10 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("PUT", "/v1/pins/{name}"): ADMIN,
     ("DELETE", "/v1/pins/{name}"): ADMIN,
     ("GET", "/v1/archive"): ADMIN,
+    ("GET", "/v1/databases"): WATCH,
+    ("GET", "/v1/databases/{database}"): WATCH,
+    ("POST", "/v1/databases"): ADMIN,
+    ("DELETE", "/v1/databases/{database}"): ADMIN,
     ("GET", "/v1/keys"): ADMIN,
     ("POST", "/v1/keys"): ADMIN,
     ("DELETE", "/v1/keys/{id}"): ADMIN,
@@ -197,9 +204,19 @@ def authorize(identity: Principal, need: Need, database: str) -> None:
         raise PasswordChangeRequired
     if need is ADMIN and not identity.is_admin:
         raise _refusal(identity, "admin", "the role admin")
+    if need is WATCH_ALL and not identity.sees_all:
+        raise _refusal(identity, need.role, "the privilege access on all databases")
     for privilege in need.privileges:
         if not identity.may(privilege, database):
-            raise _refusal(identity, need.role, f"the privilege {privilege} on database {database}")
+            raise _refusal(
+                identity, need.role, f"the privilege {privilege} on database {database[:63]}"
+            )
+
+
+def require_seen(identity: Principal, database: str) -> None:
+    """Raise Forbidden unless ``identity`` may see ``database``, whether or not that exists."""
+    if not identity.sees(database):
+        raise _refusal(identity, "reader", f"the privilege access on database {database[:63]}")
 
 
 def _refusal(identity: Principal, role: Role | None, lacking: str) -> Forbidden:

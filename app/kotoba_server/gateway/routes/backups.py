@@ -11,7 +11,12 @@ from cluster_core.common.hlc import format_timestamp
 from cluster_core.errors import NotFound
 from kotoba_server.gateway.parsing.requests import time_of
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
-from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once, no_parameters
+from kotoba_server.gateway.routes.dependencies import (
+    ServedCluster,
+    ServedDatabase,
+    given_once,
+    no_parameters,
+)
 from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import backups
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
@@ -39,7 +44,7 @@ _Name = Annotated[str, Path(examples=["audit"])]
 )
 async def back_up(
     request: Annotated[backups.BackupRequest, Body(openapi_examples=backups.BACKUP_EXAMPLES)],
-    database: ServedDatabase,
+    database: ServedCluster,
 ) -> Response:
     """The cluster writes a snapshot of all databases, or of chosen ones, at one timestamp while
     writes continue. It contains every write acknowledged before this request. The backup is
@@ -67,7 +72,7 @@ async def back_up(
     responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def get_backup_jobs(database: ServedDatabase) -> Response:
+async def get_backup_jobs(database: ServedCluster) -> Response:
     """There is one job for each target, with its schedule, its latest backups and their
     progress.
     """
@@ -83,7 +88,7 @@ async def get_backup_jobs(database: ServedDatabase) -> Response:
     dependencies=[Depends(no_parameters)],
 )
 async def stop_backup_job(
-    id: Annotated[str, Path(examples=["5f0c9a1e"])], database: ServedDatabase
+    id: Annotated[str, Path(examples=["5f0c9a1e"])], database: ServedCluster
 ) -> Response:
     """Ends the job's schedule, its pin and any running backup. The files in the target remain."""
     return to_fastapi(json_response(msgspec.to_builtins(await database.stop_backup_job(id))))
@@ -96,7 +101,7 @@ async def stop_backup_job(
     responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def get_pins(database: ServedDatabase) -> Response:
+async def get_pins(database: ServedCluster) -> Response:
     """Every database keeps history from the oldest pin onwards, regardless of the retention."""
     return to_fastapi(json_response({"pins": msgspec.to_builtins(await database.pins())}))
 
@@ -108,7 +113,7 @@ async def get_pins(database: ServedDatabase) -> Response:
     responses=problems("invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def get_pin(name: _Name, database: ServedDatabase) -> Response:
+async def get_pin(name: _Name, database: ServedCluster) -> Response:
     """Returns 404 once the pin has ended."""
     found = next((pin for pin in await database.pins() if pin.name == name), None)
     if found is None:
@@ -125,7 +130,7 @@ async def get_pin(name: _Name, database: ServedDatabase) -> Response:
 async def put_pin(
     name: _Name,
     request: Annotated[backups.PinRequest, Body(openapi_examples=backups.PIN_EXAMPLES)],
-    database: ServedDatabase,
+    database: ServedCluster,
 ) -> Response:
     """Creates a pin, or advances and renews it. Responds once every partition honours the pin.
 
@@ -144,7 +149,7 @@ async def put_pin(
     responses=problems("invalid_request", "not_found", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def remove_pin(name: _Name, database: ServedDatabase) -> Response:
+async def remove_pin(name: _Name, database: ServedCluster) -> Response:
     """If the pin belongs to a backup job, the job's next backup is a full one."""
     return to_fastapi(json_response(msgspec.to_builtins(await database.remove_pin(name))))
 

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Depends, Query, Response
 
 from cluster_core.coordinator.statements.execution import delete_all
 from kotoba_server.gateway.entity_reads import timeout_of
-from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.ports import Graph
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once
@@ -61,7 +61,7 @@ async def delete_edges(
 async def _step(
     delete: Callable[..., Awaitable[delete_all.Cleared]],
     parameters: ClearingParameters,
-    database: Database,
+    database: Graph,
 ) -> Response:
     if (parameters.label is None) != bool(parameters.all):
         raise invalid("query", "needs either label=<label> or all=true")

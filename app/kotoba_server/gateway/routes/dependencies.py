@@ -5,24 +5,27 @@ Every dependency is a coroutine, because FastAPI would run a plain function in a
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from fastapi import Depends, Header, Request
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
+from kotoba_server.gateway.access import identity_of
 from kotoba_server.gateway.data_handlers import DataHandlers
+from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.parsing.bodies import Bodies
 from kotoba_server.gateway.parsing.requests import given_in, headers_of, parameters_of
-from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.ports import Database, Graph
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
 __all__ = [
     "RequestTimeSlice",
     "ServedBodies",
+    "ServedCluster",
     "ServedDatabase",
     "ServedMetrics",
     "Session",
@@ -31,10 +34,21 @@ __all__ = [
     "no_parameters",
 ]
 
+G = TypeVar("G", bound=Graph)
 
-async def _database(request: Request) -> Database:
-    database: Database = request.app.state.database
-    return database
+
+async def _cluster(request: Request) -> Database:
+    cluster: Database = request.app.state.database
+    return _as_seen(cluster, request)
+
+
+async def _database(request: Request) -> Graph:
+    return _as_seen(served_by(request.scope, request.app.state.database), request)
+
+
+def _as_seen(served: G, request: Request) -> G:
+    identity = identity_of(request.scope)
+    return served if identity.sees_all else served.seen_by(identity)
 
 
 async def _metrics(request: Request) -> Metrics:
@@ -81,7 +95,9 @@ async def no_parameters(request: Request) -> None:
         parameters_of(request.scope["query_string"], NoParameters)
 
 
-ServedDatabase = Annotated[Database, Depends(_database)]
+ServedCluster = Annotated[Database, Depends(_cluster)]
+ServedDatabase = Annotated[Graph, Depends(_database)]
+"""The database that the path names, or else ``neo4j``."""
 RequestTimeSlice = Annotated[TimeSlice, Depends(_time_slice)]
 ServedBodies = Annotated[Bodies, Depends(_bodies)]
 ServedMetrics = Annotated[Metrics, Depends(_metrics)]

@@ -3,6 +3,7 @@
 Close codes:
 
 - 4400: a parameter is invalid; the reason names it.
+- 4404: the database does not exist, or was dropped.
 - 4410: the changes after ``since`` are no longer retained.
 - 1013: the client read too slowly; the reason is the last Resolved timestamp sent.
 - 1011: an internal error; the reason is its id.
@@ -26,6 +27,7 @@ from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.model.events import ClusterEvent, Event, EventType, Resolved, SlowReader
 from kotoba_server.gateway.access.websockets import close_reason
+from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.parsing.requests import PARAMETERS_MAX
 from kotoba_server.gateway.ports import Database, EventSubscription
 from kotoba_server.gateway.problems import invalid, presentable
@@ -93,11 +95,12 @@ async def stream_events(websocket: WebSocket) -> None:
             await websocket.close(code, close_reason(reason))
 
 
-async def _serve(websocket: WebSocket, database: Database) -> None:
+async def _serve(websocket: WebSocket, cluster: Database) -> None:
+    database, partition_count = served_by(websocket.scope, cluster), cluster.config.partition_count
+    if (name := websocket.scope.get("database")) is not None:
+        partition_count = (await cluster.find_database(name)).partitions.count
     try:
-        selection = _selection(
-            websocket.query_params.multi_items(), database.config.partition_count
-        )
+        selection = _selection(websocket.query_params.multi_items(), partition_count)
     except InvalidRequest as error:
         raise _Closing(CLOSE_INVALID, error.detail) from None
     try:

@@ -14,7 +14,7 @@ from kotoba_server.gateway.rendering.responses import (
     to_fastapi,
 )
 from kotoba_server.gateway.routes.dependencies import (
-    ServedDatabase,
+    ServedCluster,
     no_parameters,
 )
 from kotoba_server.gateway.routes.route_classes import json_route
@@ -38,7 +38,7 @@ router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["keys"])
 )
 async def create_key(
     request: Annotated[schemas.KeyRequest, Body(openapi_examples=schemas.EXAMPLES)],
-    database: ServedDatabase,
+    database: ServedCluster,
 ) -> Response:
     """A `reader` may read, query and subscribe to events. A `writer` may also write. An `admin` may
     do everything. With `databases`, the role holds only in those, and the key cannot administer the
@@ -67,7 +67,7 @@ async def create_key(
     responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def get_keys(database: ServedDatabase) -> Response:
+async def get_keys(database: ServedCluster) -> Response:
     """Lists all keys that have not been revoked, including expired ones."""
     keys, limits = await database.keys(), await database.key_databases()
     return to_fastapi(json_response({"keys": [key_json(key, limits.get(key.id)) for key in keys]}))
@@ -81,7 +81,7 @@ async def get_keys(database: ServedDatabase) -> Response:
     dependencies=[Depends(no_parameters)],
 )
 async def revoke_key(
-    id: Annotated[str, Path(examples=["0f3c5d7a9b1e2f40"])], database: ServedDatabase
+    id: Annotated[str, Path(examples=["0f3c5d7a9b1e2f40"])], database: ServedCluster
 ) -> Response:
     """Within a second, every server refuses the key and closes its WebSockets.
 

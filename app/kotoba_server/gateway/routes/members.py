@@ -9,7 +9,7 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
-from kotoba_server.gateway.routes.dependencies import ServedDatabase, given_once, no_parameters
+from kotoba_server.gateway.routes.dependencies import ServedCluster, given_once, no_parameters
 from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import members as schemas
 from kotoba_server.gateway.schemas.problems import BAD_BODY, NOT_SERVING, UNAVAILABLE, problems
@@ -32,7 +32,7 @@ _Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `m
     dependencies=[Depends(given_once)],
 )
 async def get_members(
-    parameters: Annotated[schemas.MembersParameters, Query()], database: ServedDatabase
+    parameters: Annotated[schemas.MembersParameters, Query()], database: ServedCluster
 ) -> Response:
     """Lists the members known to this server. Works even without a leader."""
     members = await database.members(removed=parameters.removed)
@@ -51,7 +51,7 @@ async def get_members(
 async def remove_member(
     node_id: _Name,
     parameters: Annotated[schemas.RemovalParameters, Query()],
-    database: ServedDatabase,
+    database: ServedCluster,
 ) -> Response:
     """The member's replicas move to other servers. It is then removed and stops serving.
 
@@ -71,7 +71,7 @@ async def remove_member(
 async def change_member(
     node_id: _Name,
     change: Annotated[schemas.MemberChange, Body(openapi_examples=schemas.CHANGES)],
-    database: ServedDatabase,
+    database: ServedCluster,
 ) -> Response:
     """`state` cancels an unfinished removal. After a change to the other fields, replicas and
     leaders are rebalanced.
@@ -98,7 +98,7 @@ async def change_member(
     responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def get_rebalancing(database: ServedDatabase) -> Response:
+async def get_rebalancing(database: ServedCluster) -> Response:
     """Shows the replica moves in progress, their sources and targets, and the remaining work."""
     return to_fastapi(json_response(msgspec.to_builtins(await database.rebalancing())))
 
@@ -110,7 +110,7 @@ async def get_rebalancing(database: ServedDatabase) -> Response:
     responses=problems(*BAD_BODY, "storage_full", *UNAVAILABLE),
 )
 async def change_rebalancing(
-    change: Annotated[schemas.RebalancingChange, Body()], database: ServedDatabase
+    change: Annotated[schemas.RebalancingChange, Body()], database: ServedCluster
 ) -> Response:
     """Unless rebalancing is paused, replicas move to their assigned servers automatically, a few at
     a time.

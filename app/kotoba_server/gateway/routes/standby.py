@@ -11,7 +11,7 @@ from cluster_core.common.status import FollowStatus
 from kotoba_server.gateway.parsing.requests import headers_of, media_type_of, parameters_of
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
-from kotoba_server.gateway.routes.dependencies import ServedBodies, ServedDatabase, no_parameters
+from kotoba_server.gateway.routes.dependencies import ServedBodies, ServedCluster, no_parameters
 from kotoba_server.gateway.routes.route_classes import json_route
 from kotoba_server.gateway.schemas import standby
 from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
@@ -46,7 +46,7 @@ def _respond(status: FollowStatus, code: int = 202) -> Response:
 )
 async def follow(
     request: Annotated[standby.FollowRequest, Body(openapi_examples=standby.EXAMPLES)],
-    database: ServedDatabase,
+    database: ServedCluster,
 ) -> Response:
     """This cluster copies the primary and then applies its changes. It must be empty and have the
     same partition count.
@@ -64,7 +64,7 @@ async def follow(
     responses=problems("not_found", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def get_follow(database: ServedDatabase) -> Response:
+async def get_follow(database: ServedCluster) -> Response:
     """Returns 404 if this cluster has never had a primary or a standby."""
     return _respond(await database.following(), 200)
 
@@ -77,7 +77,7 @@ async def get_follow(database: ServedDatabase) -> Response:
     responses=problems("too_large", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(_ignored_body)],
 )
-async def switch(database: ServedDatabase) -> Response:
+async def switch(database: ServedCluster) -> Response:
     """No data is lost: the primary stops accepting writes, this cluster applies the remaining
     changes and opens, and the old primary becomes its standby.
     """
@@ -92,7 +92,7 @@ async def switch(database: ServedDatabase) -> Response:
     responses=problems("too_large", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(_ignored_body)],
 )
-async def promote(database: ServedDatabase) -> Response:
+async def promote(database: ServedCluster) -> Response:
     """Writes that the primary made after `applied` are missing here. The old primary is fenced as
     soon as it can be reached, unless replication was stopped first.
     """
@@ -107,7 +107,7 @@ async def promote(database: ServedDatabase) -> Response:
     responses=problems("too_large", "invalid_request", *UNAVAILABLE),
     dependencies=[Depends(_ignored_body)],
 )
-async def stop_following(database: ServedDatabase) -> Response:
+async def stop_following(database: ServedCluster) -> Response:
     """A standby keeps its data and stays read-only. On a primary, this cancels a switchover that
     has not yet handed over.
     """
@@ -122,7 +122,7 @@ async def stop_following(database: ServedDatabase) -> Response:
     responses=problems("invalid_request", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
-async def empty_follower(database: ServedDatabase) -> Response:
+async def empty_follower(database: ServedCluster) -> Response:
     """Allowed only on a standby, or on a cluster fenced by a promotion. The cluster opens empty and
     can become a standby again.
     """
@@ -137,7 +137,7 @@ async def empty_follower(database: ServedDatabase) -> Response:
     openapi_extra={"requestBody": {"required": True, **_BYTES}},
 )
 async def answer_follower(
-    request: Request, bodies: ServedBodies, database: ServedDatabase
+    request: Request, bodies: ServedBodies, database: ServedCluster
 ) -> Response:
     """Used only between clusters, for segments and the steps of a switchover."""
     headers, media_type = headers_of(request.scope), QUESTION_TYPE.encode()

@@ -13,7 +13,12 @@ from cluster_core.errors import KotobaError
 from kotoba_server.gateway.metrics import DatabaseState
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering.responses import NO_STORE, json_response, to_fastapi
-from kotoba_server.gateway.routes.dependencies import ServedDatabase, ServedMetrics, no_parameters
+from kotoba_server.gateway.routes.dependencies import (
+    ServedCluster,
+    ServedDatabase,
+    ServedMetrics,
+    no_parameters,
+)
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import NOT_SERVING, problems
 
@@ -72,9 +77,9 @@ async def get_live() -> Response:
     response_model=schemas.Ready,
     responses={503: {"model": schemas.Ready, "description": "Not ready; `missing` says why."}},
 )
-async def get_ready(database: ServedDatabase) -> Response:
+async def get_ready(database: ServedCluster) -> Response:
     """A server is ready if it has joined, its disk works, and it can reach the leaders of most
-    partitions.
+    partitions of `neo4j`. Other databases do not count.
     """
     ready = await database.readiness()
     return _unless_unavailable(msgspec.to_builtins(ready), available=ready.is_ready)
@@ -92,7 +97,7 @@ def _unless_unavailable(document: object, *, available: bool) -> Response:
     response_class=Response,
     responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
 )
-async def get_metrics(database: ServedDatabase, metrics: ServedMetrics) -> Response:
+async def get_metrics(database: ServedCluster, metrics: ServedMetrics) -> Response:
     text = metrics.text(await _database_state(database))
     headers = [
         (b"content-type", CONTENT_TYPE_LATEST.encode()),
@@ -108,7 +113,7 @@ async def get_metrics(database: ServedDatabase, metrics: ServedMetrics) -> Respo
     response_model=list[schemas.ScrapeTargets],
     responses=problems(*NOT_SERVING),
 )
-async def get_scrape_targets(database: ServedDatabase) -> Response:
+async def get_scrape_targets(database: ServedCluster) -> Response:
     """Lists the members' addresses for the `http_sd_configs` of Prometheus, so that scraping
     follows changes in membership.
     """
@@ -117,7 +122,7 @@ async def get_scrape_targets(database: ServedDatabase) -> Response:
     return to_fastapi(json_response([{"targets": targets}]))
 
 
-async def _database_state(database: ServedDatabase) -> DatabaseState:
+async def _database_state(database: ServedCluster) -> DatabaseState:
     """Collect what is available. A server that cannot report its state still has request counts."""
     return DatabaseState(
         is_ready=(ready := await _or_none(database.readiness())) is not None and ready.is_ready,

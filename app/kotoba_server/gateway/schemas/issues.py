@@ -51,6 +51,12 @@ class Issue(ResponseModel):
     nodes: Annotated[list[str], Field(description="The affected servers.", examples=[["node3"]])]
     partitions: list[int]
     indexes: Annotated[list[str], Field(examples=[["Person.email"]])]
+    databases: Annotated[
+        list[str],
+        Field(
+            description="The affected databases, if the cluster has several.", examples=[["shop"]]
+        ),
+    ] = []  # noqa: RUF012
 
 
 class IssuesAnswer(ResponseModel):

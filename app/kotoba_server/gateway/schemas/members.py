@@ -95,6 +95,8 @@ CHANGES: Final[dict[str, Any]] = {
 class Move(ResponseModel):
     """A partition whose replicas are being moved."""
 
+    database: str = "neo4j"
+
 
 @derived_from(status.RebalancingStatus)
 class Rebalancing(ResponseModel):

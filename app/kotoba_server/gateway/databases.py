@@ -1,0 +1,91 @@
+"""Database prefix: ``/v1/databases/{database}/<rest>`` is ``/v1/<rest>`` for that database.
+
+The prefix is removed before anything else looks at the request, so each route, its access rule and
+its fast path exist once, and metrics name no database. The scope then has:
+
+==============  ==========================================================
+``database``    the name, in lower case
+``served``      the handle of that database, which may not exist
+``given_path``  the path with its prefix, for redirects and the audit log
+==============  ==========================================================
+
+The name is looked up only after the request is authorized, so that a refusal says nothing about
+which databases exist.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from starlette.types import Scope
+
+from kotoba_server.gateway.paths import DATABASE_PREFIX
+from kotoba_server.gateway.ports import Database, Graph
+
+__all__ = ["document_prefix", "has_prefix_form", "served_by", "without_prefix"]
+
+_RESOURCES: Final = frozenset(
+    (
+        *("operations", "transactions", "query", "cypher", "search", "indexes", "events"),
+        *("nodes", "edges", "blocks", "restore", "loads", "archive"),
+        *("status", "health", "issues", "partitions", "distribution"),
+    )
+)
+"""The first segments after ``/v1/`` that each database has. The others belong to the cluster."""
+
+_RAW_PREFIX: Final = re.compile(rb"/v1/databases/[^/]*")
+
+_PARAMETER: Final = {
+    "name": "database",
+    "in": "path",
+    "required": True,
+    "description": "The name of the database, in any case.",
+    "schema": {"type": "string", "maxLength": 63, "examples": ["neo4j"]},
+}
+
+
+def has_prefix_form(path: str) -> bool:
+    """Return True if the route with this path also exists under the prefix."""
+    return path.startswith("/v1/") and path[4:].partition("/")[0] in _RESOURCES
+
+
+def without_prefix(scope: Scope, cluster: Database) -> Scope:
+    """Return the scope of a request as described above. Without a prefix it is unchanged."""
+    path: str = scope["path"]
+    mount, _, tail = path.partition(DATABASE_PREFIX)
+    name, _, rest = tail.partition("/")
+    if mount not in ("", scope.get("root_path")) or not name or not has_prefix_form(f"/v1/{rest}"):
+        return scope
+    name = name.lower() if name.isascii() else name
+    return {
+        **scope,
+        "path": f"{mount}/v1/{rest}",
+        "raw_path": _RAW_PREFIX.sub(b"/v1", scope.get("raw_path") or b"", count=1),
+        "given_path": path,
+        "database": name,
+        "served": cluster.database(name),
+    }
+
+
+def served_by(scope: Scope, cluster: Database) -> Graph:
+    """Return the database that a request addresses."""
+    served: Graph = scope.get("served", cluster)
+    return served
+
+
+def document_prefix(document: dict[str, Any], not_found: dict[str, Any]) -> None:
+    """Add the prefixed form of each operation to an OpenAPI document."""
+    for path, operations in list(document["paths"].items()):
+        if has_prefix_form(path):
+            document["paths"][f"{DATABASE_PREFIX}{{database}}{path[3:]}"] = {
+                method: {
+                    **operation,
+                    "operationId": f"{operation['operationId']}_in_database",
+                    "tags": ["in a database"],
+                    "description": f"Like `{method.upper()} {path}`, in the named database.",
+                    "parameters": [_PARAMETER, *operation.get("parameters", ())],
+                    "responses": {"404": not_found, **operation["responses"]},
+                }
+                for method, operation in operations.items()
+            }

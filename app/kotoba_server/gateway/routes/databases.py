@@ -1,0 +1,89 @@
+"""Database endpoints: list, create, show and drop."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Body, Depends, Path, Request, Response
+
+from cluster_core.catalog.databases import DatabaseInfo
+from cluster_core.common.hlc import rfc3339
+from kotoba_server.gateway.access import identity_of
+from kotoba_server.gateway.access.roles import require_seen
+from kotoba_server.gateway.rendering.responses import json_response, to_fastapi
+from kotoba_server.gateway.routes.dependencies import ServedCluster, no_parameters
+from kotoba_server.gateway.routes.route_classes import json_route
+from kotoba_server.gateway.schemas import databases as schemas
+from kotoba_server.gateway.schemas.problems import BAD_BODY, UNAVAILABLE, problems
+
+__all__ = ["router"]
+
+BODY_BYTES_MAX: Final = 1 << 10
+
+router: Final = APIRouter(
+    route_class=json_route(BODY_BYTES_MAX),
+    tags=["databases"],
+    dependencies=[Depends(no_parameters)],
+)
+
+_Name = Annotated[str, Path(examples=["shop"])]
+
+
+@router.get(
+    "/v1/databases",
+    summary="List databases",
+    response_model=schemas.DatabasesAnswer,
+    responses=problems("invalid_request", *UNAVAILABLE),
+)
+async def get_databases(request: Request, cluster: ServedCluster) -> Response:
+    """Lists those that the caller may access, and all for an administrator."""
+    identity = identity_of(request.scope)
+    seen = [_document(info) for info in await cluster.databases() if identity.sees(info.name)]
+    return to_fastapi(json_response({"databases": seen}))
+
+
+@router.post(
+    "/v1/databases",
+    summary="Create a database",
+    response_model=schemas.Database,
+    status_code=201,
+    response_description="The database takes writes.",
+    responses=problems(*BAD_BODY, "already_exists", "read_only", "storage_full", *UNAVAILABLE),
+)
+async def create_database(
+    request: Annotated[schemas.DatabaseRequest, Body()], cluster: ServedCluster
+) -> Response:
+    created = await cluster.create_database(request.name, request.partition_count)
+    return to_fastapi(json_response(_document(created), status=201))
+
+
+@router.get(
+    "/v1/databases/{database}",
+    summary="Get a database",
+    response_model=schemas.Database,
+    responses=problems("invalid_request", "not_found", *UNAVAILABLE),
+)
+async def get_database(database: _Name, request: Request, cluster: ServedCluster) -> Response:
+    require_seen(identity_of(request.scope), database.lower())
+    return to_fastapi(json_response(_document(await cluster.find_database(database))))
+
+
+@router.delete(
+    "/v1/databases/{database}",
+    summary="Drop a database",
+    response_model=schemas.Database,
+    responses=problems("invalid_request", "not_found", "read_only", *UNAVAILABLE),
+)
+async def drop_database(database: _Name, cluster: ServedCluster) -> Response:
+    """Deletes all its data, and ends its transactions and subscriptions. `neo4j` always stays."""
+    return to_fastapi(json_response(_document(await cluster.drop_database(database))))
+
+
+def _document(info: DatabaseInfo) -> dict[str, Any]:
+    return {
+        "name": info.name,
+        "id": info.id,
+        "state": info.state,
+        "partition_count": info.partitions.count,
+        "created_at": rfc3339(info.created_at) if info.created_at else None,
+    }
