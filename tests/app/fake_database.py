@@ -598,7 +598,6 @@ class FakeDatabase:
         return self.catalog.pop((await self.find_database(name)).name)
 
     def database(self, name: str) -> Self:
-        self._note("database", name=name)
         return self
 
     def seen_by(self, principal: Principal) -> Self:
