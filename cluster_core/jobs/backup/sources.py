@@ -63,7 +63,7 @@ def online(databases: Databases, meta: Evaluation, names: Collection[str]) -> li
 
 def is_intact(databases: Databases, meta: Evaluation, part: Part) -> bool:
     """False if the database of ``part`` was dropped, or a restore has begun to replace it."""
-    if databases.by_id(part.database) is None:
+    if databases.was_dropped(part.database):
         return False
     mode = meta.for_database(part.database).mode
     return mode.name != "restoring" and mode.begins <= part.upto
