@@ -33,17 +33,25 @@ def backup(
     full_every: Annotated[
         str | None, typer.Option(help="With --every: interval of full backups.", metavar="SPAN")
     ] = None,
+    databases: Annotated[
+        str | None,
+        typer.Option(
+            help="Only these databases, now and in later backups to this target; * for all.",
+            metavar="NAME,...",
+        ),
+    ] = None,
     share: Annotated[
         float | None, typer.Option(help="Share of a core per server.  [0.2]", min=0.01, max=1)
     ] = None,
     wait: Annotated[bool, typer.Option(help="Wait until this backup is complete.")] = True,
     as_json: _Json = False,
 ) -> None:
-    """Create a backup: online, from one consistent snapshot.
+    """Back up all databases: online, from one consistent snapshot.
 
     \b
       kotoba backup s3://backups/graph
       kotoba backup /var/backups/graph --every 1m --full-every 1d
+      kotoba backup /var/backups/shop --databases shop,stock
 
     The backup is incremental if the last one in the target can be continued. The servers write it
     below one of their --backup-targets; a folder must be shared by all of them. To list, stop or
@@ -55,7 +63,7 @@ def backup(
         raise Misused("--after goes without --full and --every")
     if full_every is not None and every is None:
         raise Misused("--full-every goes with --every")
-    body = {
+    body: dict[str, object] = {
         "target": target,
         "full": full,
         "after": after,
@@ -63,6 +71,8 @@ def backup(
         "full_every_s": None if full_every is None else seconds_of(full_every, "--full-every"),
         "share": share,
     }
+    if databases is not None:
+        body["databases"] = [name.strip() for name in databases.split(",")]
     back_up(context.obj, body, wait=wait, as_json=as_json)
 
 
@@ -140,6 +150,7 @@ def verify(
     \b
       kotoba verify s3://backups/graph
       kotoba verify /var/backups/graph --as-of 2030-01-31T12:00:00Z
+      kotoba --database shop verify /var/backups/graph
     """
     from kotoba_server.cli.commands.backup_repository import check
 

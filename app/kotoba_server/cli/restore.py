@@ -27,6 +27,21 @@ def restore(
         str | None,
         typer.Option(help="Source cluster, if the target has backups of several.", metavar="ID"),
     ] = None,
+    source: Annotated[
+        str | None,
+        typer.Option(
+            "--from", help="With --database: its name in the backup, if different.", metavar="NAME"
+        ),
+    ] = None,
+    partitions: Annotated[
+        int | None,
+        typer.Option(
+            help="With --database: its partition count. Default: as in the backup.",
+            metavar="N",
+            min=1,
+            max=1024,
+        ),
+    ] = None,
     with_keys: Annotated[
         bool, typer.Option("--with-keys", help="Also restore the backup's API keys and users.")
     ] = False,
@@ -43,22 +58,26 @@ def restore(
         bool, typer.Option("--force", help="Continue past the obstacle that it reported.")
     ] = False,
     give_up: Annotated[
-        bool, typer.Option("--give-up", help="Abandon it: empty the cluster and open it.")
+        bool, typer.Option("--give-up", help="Abandon it, and delete what it has loaded.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
 ) -> None:
-    """Restore a backup into an empty cluster.
+    """Restore all databases into an empty cluster, or one into a running cluster.
 
     \b
       kotoba restore /var/backups/kotoba
       kotoba restore s3://backups/graph --as-of 2030-01-31T11:59:00Z
+      kotoba --database shop restore /var/backups/kotoba
+      kotoba --database copy restore /var/backups/kotoba --from shop --partitions 8
       kotoba restore --watch
 
     The cluster does the work, and continues if this command or any server stops. It may have other
-    servers than the source, and the same number of partitions or a multiple. Without TARGET, this
-    shows the status of the last restore. See docs/operate/restore.md.
+    servers than the source, and the same number of partitions or a multiple. With --database,
+    that database is created, or must be empty. Without TARGET, this shows the status of the last
+    restore. See docs/operate/restore.md.
     """
     from kotoba_server.cli.commands.restore import begin, go_on, show
+    from kotoba_server.cli.connection.database import database
 
     ways: dict[Literal["watch", "insist", "give_up"], bool] = {
         "watch": watch,
@@ -66,12 +85,18 @@ def restore(
         "give_up": give_up,
     }
     chosen = [way for way, is_chosen in ways.items() if is_chosen]
-    options = {
+    options: dict[str, object] = {
         "as_of": as_of,
         "cluster": cluster,
         "with_keys": with_keys,
         "forget_keys": forget_keys,
     }
+    if (source, partitions) != (None, None) and database() is None:
+        raise Misused("--from and --partitions go with --database, which names the new database")
+    if source is not None or (target is not None and database() is not None):
+        options["source_database"] = source or database()
+    if partitions is not None:
+        options["partition_count"] = partitions
     if len(chosen) + (target is not None) > 1:
         raise Misused("give only one of TARGET, --watch, --force and --give-up")
     if target is not None:

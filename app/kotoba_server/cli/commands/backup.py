@@ -58,6 +58,8 @@ def back_up(url: str, body: _Json, *, wait: bool, as_json: bool) -> None:
         print_json({"job": job["id"], "target": job["target"], **backup})
         return
     print(_result(job, backup) if wait else f"it is accepted, and {_GOES_ON}")
+    if chosen := job.get("databases"):
+        print(f"this target gets only {', '.join(chosen)}; --databases '*' selects all")
     if job["every_s"]:
         print(f"job {job['id']}: {_schedule(job)}, until kotoba backups --stop {job['id']}")
     if job["doubt"]:
@@ -65,7 +67,7 @@ def back_up(url: str, body: _Json, *, wait: bool, as_json: bool) -> None:
 
 
 def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Json]:
-    meter.begin("backup", float(backup["partition_count"]))
+    meter.begin("backup", float(count := backup["partition_count"]))
     while True:
         job = next((one for one in _jobs(url, meter) if one["id"] == id), None)
         if job is None:
@@ -76,6 +78,8 @@ def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Jso
         (backup,) = found
         if backup["ended_at"] is not None:
             return job, backup
+        if backup["partition_count"] != count:  # it is final once the databases are listed
+            meter.begin("backup", float(count := backup["partition_count"]))
         meter.advance(float(backup["partitions_done"]), backup["rows"] - meter.rows)
         for detail in (one["detail"] for one in job["backups"] if one["ended_at"] is None):
             if detail:
@@ -145,7 +149,8 @@ def _notices(job: _Json) -> Iterator[Notice]:
     troubles = [f"it waits: {one['detail']}" for one in waiting if one["detail"]]
     troubles += [f"the last one failed: {one['detail']}" for one in ended[:1] if one["detail"]]
     troubles += [job["doubt"]] if job["doubt"] else []
-    text = f"{job['id']}, to {job['target']}: {saved}; {_schedule(job)}"
+    chosen = f" only {', '.join(job['databases'])}" if job.get("databases") else ""
+    text = f"{job['id']},{chosen} to {job['target']}: {saved}; {_schedule(job)}"
     yield Notice(text, "red" if troubles else "green", troubles)
 
 

@@ -9,11 +9,12 @@ import time
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
+from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.common.hlc import first_of_ms, format_timestamp, parse_timestamp, rfc3339
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import properties_to_json
-from cluster_core.jobs.archive.chains import links, of_cluster, stretches
+from cluster_core.jobs.archive.chains import links, of_cluster, of_database, stretches
 from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.repository import BackupRepository, Catalogue
 from cluster_core.jobs.archive.rows import Row, content_of
@@ -23,6 +24,7 @@ from kotoba_server.cli.bulk_io.progress import metered
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, page, table
+from kotoba_server.cli.connection.database import database
 from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["check", "expire", "print_rows", "show"]
@@ -38,6 +40,12 @@ def _repository(target: str) -> BackupRepository:
         )
     except InvalidRequest as error:
         raise Misused(f"the {error.detail}") from None
+
+
+def _chosen() -> str | None:
+    """Return the database to read, as backups spell it, or None for all."""
+    name = database()
+    return name and name.lower()
 
 
 def _run(work: Coroutine[Any, Any, T]) -> T:
@@ -76,12 +84,25 @@ def _notices(
     if len(orphans) == len(found.backups):
         notices = [Notice(f"{repository.target.url} has nothing that can be restored", "yellow")]
     notices += [Notice(f"in {folder}, {why}", "red") for folder, why in found.damaged.items()]
+    notices += _database_notices(found.backups)
     if orphans:
         which = [one.span.folder for one in orphans[:3]]
         notices.append(Notice(f"increments that lack their base: {len(orphans)}", "red", which))
     if found.unfinished:
         notices.append(Notice(f"under way, or given up: {len(found.unfinished)}"))
     return notices
+
+
+def _database_notices(backups: list[Manifest]) -> list[Notice]:
+    """Name the databases, and how far each is saved if the newest backup lacks it."""
+    if not any(backup.parts for backup in backups):
+        return []
+    by_time = sorted(backups, key=lambda backup: backup.span.upto)
+    saved = {name: backup.span.upto for backup in by_time for name in backup.databases}
+    newest = by_time[-1].databases
+    gone = [f"{name}, until {rfc3339(upto)}" for name, upto in saved.items() if name not in newest]
+    notices = [Notice(f"databases in the newest backup: {', '.join(newest)}")]
+    return notices + [Notice("only in earlier backups:", "yellow", gone)] * bool(gone)
 
 
 def _cells(stretch: list[Manifest]) -> list[str]:
@@ -105,6 +126,7 @@ def _json(backup: Manifest) -> dict[str, Any]:
         "after": None if span.after is None else format_timestamp(span.after),
         "upto": format_timestamp(span.upto),
         "partition_count": backup.partition_count,
+        "databases": backup.databases,
         "rows": backup.rows,
         "bytes": backup.size,
     }
@@ -120,9 +142,12 @@ def print_rows(target: str, cluster: str | None, which: str) -> None:
         if which != "last" and len(named) != 1:
             raise NotFound(f"{which!r} is not the folder of one backup; --json lists them")
         backup = backups[-1] if which == "last" else named[0]
-        for name in backup.pages:
-            for row in (await repository.page(backup.span, name)).rows:
-                print(json.dumps(_row_json(row)))  # ASCII only, so no terminal escape codes
+        chosen = _chosen()
+        for part in backup.contents if chosen is None else of_database([backup], chosen):
+            where = {"database": part.database} if backup.parts else {}
+            for name in part.pages:
+                for row in (await repository.page(part.span, name, part.stored_in)).rows:
+                    print(json.dumps(where | _row_json(row)))  # ASCII, so no terminal escape codes
 
     _run(work())
 
@@ -176,7 +201,7 @@ def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool)
 
     async def work() -> dict[str, Any]:
         moment = None if as_of is None else parse_timestamp(as_of, where="as-of")
-        chain = await repository.chain(cluster, moment)
+        chain = await repository.chain(cluster, moment, database=_chosen())
         with metered() as meter:
             meter.begin("verifying", float(sum(one.rows for one in chain.backups)))
             found = await verify(
@@ -187,7 +212,8 @@ def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool)
             "nodes": found.vertices,
             "edges": found.edges,
             "sum": f"{found.total:064x}",
-            "backups": [one.span.folder for one in chain.backups],
+            "backups": [(one.stored_in or one.span).folder for one in chain.backups],
+            "databases": chain.databases(),
         }
 
     told = _run(work())
@@ -201,3 +227,5 @@ def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool)
     )
     moment = rfc3339(parse_timestamp(told["as_of"]))
     print(f"whole as of {moment}: {nodes} and {edges}, of a full backup and {increments}")
+    if told["databases"] != [DEFAULT_NAME] or _chosen():
+        print(f"databases: {', '.join(told['databases'])}")

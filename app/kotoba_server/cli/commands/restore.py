@@ -23,6 +23,7 @@ from kotoba_server.cli.bulk_io.progress import metered
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.api import Api
 from kotoba_server.cli.connection.credentials import credentials
+from kotoba_server.cli.connection.database import database
 from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
 
@@ -35,11 +36,13 @@ _CATALOGUE_S: Final = 120.0
 
 
 def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> None:
-    """Start a restore, and return when the cluster is open."""
+    """Start a restore, and return when it is done."""
     body = {"target": target if "://" in target else os.path.abspath(target), **options}
     status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
     if not as_json:
         console().print(f"restoring {_what(status)}")
+        if others := status.get("other_databases"):
+            console().print(f"  with the databases {', '.join(others)}", markup=False)
         for key in status["api_keys"]:
             what = key if key.startswith("user ") else f"API key {key}"
             console().print(f"  with the {what}, also if it was revoked since", markup=False)
@@ -104,6 +107,8 @@ def _status_line(status: Status) -> str:
             return "the cluster is open to clients with one of these API keys"
         case "done":
             return f"opened with {counts_of(status)}, as of {_moment(status)}"
+        case "given_up" if database() is not None:
+            return "the restore was given up, and nothing is left of it"
         case "given_up":
             return "the restore was given up: the cluster is open, and has nothing of it"
         case "waiting":
@@ -116,7 +121,8 @@ def _status_line(status: Status) -> str:
 def _what(status: Status) -> str:
     if status["initial"]:
         return "a bulk load, whose segments kotoba import --bulk sends"
-    return f"cluster {status['cluster'][:12]} as of {_moment(status)}"
+    source = f"{name} of " if (name := status.get("source_database")) else ""
+    return f"{source}cluster {status['cluster'][:12]} as of {_moment(status)}"
 
 
 def _moment(status: Status) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Final
 from cluster_core.common.hlc import parse_timestamp, rfc3339
 from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.connection.database import program
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["PATH", "Status", "counts_of", "last_restore", "require_done", "watch"]
@@ -46,8 +47,15 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
                 shown, done = state, status["done"]
             meter.advance(status["done"], status["done"] - done)
             done = status["done"]
+        elif state == "loading" and (others := status.get("other_databases")):
+            if shown != "others":
+                meter.begin(state, len(others), unit="databases")
+                shown, done = "others", 0
+            meter.advance(status["other_databases_done"], status["other_databases_done"] - done)
+            done = status["other_databases_done"]
         await asyncio.sleep(pause_s)
-        before, status = status, (await api.request("GET", PATH)).json()
+        # A database that was created for the restore is dropped when that is given up.
+        before, status = status, await last_restore(api) or {**status, "state": "given_up"}
         is_same = status["state"] == before["state"]
         pause_s = min(1.2 * pause_s, _POLL_S_MAX) if is_same else _POLL_S
         if status["state"] == "checking" and status["done"] > before["done"]:
@@ -55,8 +63,8 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
             pause_s = _POLL_S if left <= 2 else pause_s  # The end is near.
         if status["opens_at"] not in (None, rfc3339(parse_timestamp(status["as_of"]))):
             meter.waiting(
-                f"it opens at {status['opens_at']}, when no retry can be executed twice; kotoba "
-                "restore --force opens it now"
+                f"it opens at {status['opens_at']}, when no retry can be executed twice; "
+                f"{program()} restore --force opens it now"
             )
         elif status["problem"] and status["state"] in ("preparing", *_UNITS):
             meter.waiting(status["problem"])
