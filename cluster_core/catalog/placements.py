@@ -184,8 +184,9 @@ class Placements:
         dropped = self._load_rows(rows)
         moves = []
         for group, value in tables.items():
-            if value is not None and (after := _decode_table(value)) != self.tables[group]:
-                moves.append((group, self.tables[group], after))
+            before = self.tables.get(group)
+            if before and value and (after := _decode_table(value)) != before:
+                moves.append((group, before, after))
                 self._set(group, after)
         meta.changed_placements.clear()
         self._source, self._seen = meta, meta.applied

@@ -13,8 +13,14 @@ from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.database_table import DatabaseRow
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.placements import Placements
+from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, name_of
-from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
+from cluster_core.jobs.rebalance import local_replicas
+from cluster_core.jobs.rebalance.local_replicas import (
+    LocalReplicaRecord,
+    LocalReplicas,
+    read_replica_record,
+)
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.topology.placement.table import GroupTable
 from tests.simulation.harness.world import World
@@ -41,13 +47,17 @@ def frees_numbers_without_every_member(patch: pytest.MonkeyPatch) -> None:
 
 
 def reuses_the_replica_ids_of_a_dropped_database(patch: pytest.MonkeyPatch) -> None:
-    """The replicas of each new database count from 1."""
+    """The replicas of each new database count from 1, and no server remembers the old ones."""
     new_row = Databases._new_row
 
     def from_one(self: Databases, *arguments: Any, **options: Any) -> DatabaseRow:
         return replace(new_row(self, *arguments, **options), first_replica=1)
 
+    def unremembered(engine: Engine, group: GroupId) -> LocalReplicaRecord:
+        return replace(read_replica_record(engine, group), removed=0)
+
     patch.setattr(Databases, "_new_row", from_one)
+    patch.setattr(local_replicas, "read_replica_record", unremembered)
 
 
 def founds_a_group_by_server_name(patch: pytest.MonkeyPatch) -> None:
@@ -127,7 +137,7 @@ def _mutant(
         checker=checker,
         message=message,
         within=3,
-        quick=False,
+        quick=nodes == 3,
     )
 
 
@@ -151,8 +161,8 @@ MUTANTS = [
         reuses_the_replica_ids_of_a_dropped_database,
         "the replica ids of a reused group number are higher",
         schedules.recreate,
-        "exception",
-        "an id that left does not return",
+        LIFE_CYCLE,
+        "founded twice",
         nodes=4,
     ),
     _mutant(

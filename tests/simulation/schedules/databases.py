@@ -33,22 +33,29 @@ PATIENCE_S: Final = 60.0
 
 
 async def create(node: SimNode, name: str, partitions: int = 1) -> DatabaseInfo:
-    return await node.ask(lambda it: it.node.database_catalog.create(name, partitions, within(5)))
+    return await node.ask(
+        lambda cluster: cluster.node.database_catalog.create(name, partitions, within(5))
+    )
 
 
 async def drop(node: SimNode, name: str) -> None:
-    await node.ask(lambda it: it.node.database_catalog.drop(name, within(3)))
+    await node.ask(lambda cluster: cluster.node.database_catalog.drop(name, within(3)))
 
 
 async def place(node: SimNode, info: DatabaseInfo, holders: list[SimNode]) -> None:
     """Ask for the voters of the database's first partition to be on ``holders``."""
     nodes = [holder.name for holder in holders]
-    await node.ask(lambda it: it.node.placements.place(info.partitions.first, nodes, within(3)))
+    await node.ask(
+        lambda cluster: cluster.node.placements.place(info.partitions.first, nodes, within(3))
+    )
+    await node.ask(lambda cluster: cluster.node.placements.bring_up_to_date(within(3)))
 
 
 async def pause_rebalancing(node: SimNode) -> None:
     await node.ask(
-        lambda it: it.node.rebalancer.change(paused=True, leader_zones=None, deadline=within(3))
+        lambda cluster: cluster.node.rebalancer.change(
+            paused=True, leader_zones=None, deadline=within(3)
+        )
     )
 
 
@@ -65,7 +72,7 @@ async def finish(world: World, watch: Watch, *tenants: Tenant) -> None:
 
     def is_tidy() -> bool:
         servers = [node.founded for node in world.nodes]
-        is_released = all(it and not it.placements.databases.retired for it in servers)
+        is_released = all(server and not server.placements.databases.retired for server in servers)
         return is_released and watch.moves_are_settled() and watch.is_finished()
 
     await at_rest(world, watch)
