@@ -261,3 +261,63 @@ def test_mixed_releases_are_strictly_serializable_under_faults(previous_release,
             survive_faults_of("node1")
         workload.verify()
     assert_clean_logs(cluster)
+
+
+@pytest.mark.full
+@pytest.mark.timeout(900)
+async def test_a_cluster_gets_a_second_database_once_it_is_upgraded(previous_release, tmp_path):
+    cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
+    _, current = start_from(previous_release, cluster)
+    recorder = Recorder(cluster.urls, reported_seed())
+    http = httpx.AsyncClient(timeout=60, trust_env=False)
+
+    async def serve_some_load():
+        writes = recorder.acknowledged + 40
+
+        async def has_progressed():
+            return recorder.acknowledged >= writes
+
+        await until(has_progressed, "writes")
+
+    async def restart(name, stop):
+        await asyncio.to_thread(stop, name)
+        cluster.nodes[name].command = current[name]
+        cluster.start(name)
+        await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
+        await serve_some_load()
+
+    def create(url):
+        return http.post(f"{url}/v1/databases", json={"name": "shop", "partition_count": 2})
+
+    async def run(url, database, statement):
+        path = f"{url}/v1/databases/{database}/cypher"
+        return (await http.post(path, json={"statement": statement})).raise_for_status().json()
+
+    async def count_orders(database):
+        statement = "MATCH (o:Order) RETURN count(o)"
+        return [(await run(url, database, statement))["rows"] for url in cluster.urls]
+
+    async with http:
+        with cluster:
+            await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
+            async with asyncio.TaskGroup() as load:
+                load.create_task(recorder.run(3))
+                await serve_some_load()
+                for name in ("node1", "node2"):
+                    await restart(name, cluster.stop)
+                    refusal = await create(cluster.nodes[name].url)
+                    assert refusal.status_code == 422, refusal.text
+                    assert "needs cluster version 9" in refusal.json()["detail"]
+                await restart("node3", cluster.stop)
+                await asyncio.to_thread(until_the_version_rises, cluster)
+                (await create(cluster.urls[0])).raise_for_status()
+                for url in cluster.urls:
+                    await run(url, "shop", "CREATE (:Order)")
+                await restart("node1", cluster.kill)
+                recorder.stopping = True
+            assert await count_orders("shop") == [[[3]]] * 3
+            assert await count_orders("neo4j") == [[[0]]] * 3
+            for url in cluster.urls:
+                await recorder.read_all(url)
+    recorder.verdict()
+    assert_clean_logs(cluster)
