@@ -43,7 +43,7 @@ class PointReads:
 
     def __init__(self, router: Router, read_indexes: ReadIndexBatcher, expiry: Expiry) -> None:
         self._replicas = router.replicas
-        self._record_cache = router.host.record_cache
+        self._host = router.host
         self._read_indexes = read_indexes
         self._expiry = expiry
         self._partitions = router.partitions
@@ -84,7 +84,7 @@ class PointReads:
         if replica.intents or replica.failed is not None or replica.mode.name != "open":
             return None
         try:
-            written, record = self._record_cache.record(replica.group, digest) or (0, b"")
+            written, record = self._host.record_cache.record(replica.group, digest) or (0, b"")
             is_vertex = is_named(digest, record) and record_kind(record) == VERTEX
         except Exception:  # the callback must run; the general path reports the error
             return None
