@@ -345,7 +345,7 @@ class Chaos:
         async def transfer(cluster: KotobaCluster) -> None:
             host = cluster.node.host
             for group, replica in sorted(host.replicas.items()):
-                host.transfer(replica, targets[group])
+                host.transfer(replica, targets.get(group, others[group % len(others)]))
 
         await self._ask(self._some_node(), transfer)
 
