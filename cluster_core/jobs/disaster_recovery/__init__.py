@@ -24,9 +24,12 @@ reached only lost servers, a survivor may have applied an entry that the winner'
 needlessly. With their old ids, survivors that form a majority of the configuration in their logs
 could elect a second leader.
 
-**The meta group restarts** with its former state (API keys, indexes) as the first log entry,
-applied on every survivor. Its member list and partition tables are new, since an old table could
-make a server delete the only copy of a partition.
+**The meta group restarts** with its former state (API keys, databases, indexes) as the first log
+entry, applied on every survivor. Its member list and partition tables are new, since an old table
+could make a server delete the only copy of a partition.
+
+**Every database continues.** The rules above hold for the groups of all that the surviving catalog
+lists (``databases.py``). Their rows get the continuing replicas as founders.
 
 **Transactions stay atomic only within each partition.** Ordinary transaction recovery decides the
 intents that are left, from whatever records survive (see also ``replication/segments.py``).

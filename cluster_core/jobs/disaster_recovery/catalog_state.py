@@ -6,15 +6,21 @@ over unchanged, except for indexes, of which partitions may know more than the m
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
+from cluster_core.catalog.database_table import (
+    COUNTERS_KEY,
+    DatabaseId,
+    DatabaseRow,
+    decode_counters,
+)
 from cluster_core.catalog.indexes import LAST_INDEX_STATE
 from cluster_core.catalog.initial_placement import INITIAL_CLUSTER
 from cluster_core.catalog.members import MEMBERS
-from cluster_core.common.types import META_GROUP
+from cluster_core.common.types import META_GROUP, ReplicaId
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
@@ -26,7 +32,7 @@ from cluster_core.replication.replica import APPLIED_STATE, CONFIGURATION_STATE,
 from cluster_core.storage import keys
 from cluster_core.topology.membership.bootstrap import InitialCluster
 
-__all__ = ["carried_over"]
+__all__ = ["carried_over", "with_databases"]
 
 Pairs = list[tuple[bytes, bytes]]
 
@@ -37,25 +43,54 @@ _RECREATED: Final = frozenset(
 
 
 def carried_over(
-    before: Pairs, initial_cluster: InitialCluster, built: Sequence[IndexDefinition]
+    before: Pairs,
+    initial_cluster: InitialCluster,
+    built: Mapping[DatabaseId, Sequence[IndexDefinition]],
 ) -> Pairs:
     """Return the initial DATA pairs of the new meta group.
 
-    ``before`` is the surviving state of the old one; ``built`` lists the partitions' indexes.
+    ``before`` is the surviving state of the old one. ``built`` lists the indexes in the partitions
+    of each database that continues.
     """
-    state = {
-        key: value
-        for key, value in before
-        if key not in _RECREATED and key[2:3] not in (keys.PLACEMENT, keys.INDEX)
-    }
-    declared = [decode_definition(value) for key, value in before if key[2:3] == keys.INDEX]
-    last = state.get(keys.state(META_GROUP, LAST_INDEX_STATE), b"")
-    highest = max(int.from_bytes(last, "big"), *(one.id for one in (*declared, *built)), 0)
-    for index in _indexes(declared, built, highest):
-        highest = max(highest, index.id)
-        state[keys.index_definition(META_GROUP, index.id)] = encode_definition(index)
-    state[keys.state(META_GROUP, LAST_INDEX_STATE)] = highest.to_bytes(4, "big")
+    state: dict[bytes, bytes] = {}
+    declared: dict[DatabaseId, list[IndexDefinition]] = {database: [] for database in built}
+    for key, value in before:
+        database, rest = keys.split_catalog(key)
+        if database not in built or key in _RECREATED or rest[:1] == keys.PLACEMENT:
+            continue
+        if rest[:1] == keys.INDEX:
+            declared[database].append(decode_definition(value))
+        else:
+            state[key] = value
+    for database, own in built.items():
+        last_key = keys.state(META_GROUP, LAST_INDEX_STATE, database)
+        last = int.from_bytes(state.get(last_key, b""), "big")
+        highest = max(last, *(one.id for one in (*declared[database], *own)), 0)
+        for index in _indexes(declared[database], own, highest):
+            highest = max(highest, index.id)
+            state[keys.index_definition(META_GROUP, index.id, database)] = encode_definition(index)
+        state[last_key] = highest.to_bytes(4, "big")
     state[keys.state(META_GROUP, INITIAL_CLUSTER)] = msgspec.msgpack.encode(initial_cluster)
+    return sorted(state.items())
+
+
+def with_databases(pairs: Pairs, rows: Sequence[DatabaseRow], highest: ReplicaId) -> Pairs:
+    """Replace the rows of databases. ``highest`` is the highest replica id of the old cluster.
+
+    The counters are raised, since a damaged store may have lost them.
+    """
+    state = dict(pairs)
+    if not rows and COUNTERS_KEY not in state:
+        return pairs
+    counters = decode_counters(state.get(COUNTERS_KEY))
+    state[COUNTERS_KEY] = msgspec.msgpack.encode(
+        msgspec.structs.replace(
+            counters,
+            next_id=max([counters.next_id, *(row.info.id + 1 for row in rows)]),
+            next_replica=max(counters.next_replica, highest + 1),
+        )
+    )
+    state.update((keys.database_row(row.info.id), msgspec.msgpack.encode(row)) for row in rows)
     return sorted(state.items())
 
 

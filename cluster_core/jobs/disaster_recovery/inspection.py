@@ -10,12 +10,16 @@ from typing import Final, Literal
 import msgspec
 
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import META_GROUP, GroupId, NodeName, ReplicaId, Timestamp
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.indexes.definitions import IndexDefinition, decode_definition
+from cluster_core.jobs.disaster_recovery.databases import (
+    catalog_in,
+    first_tables,
+    stored_groups,
+)
 from cluster_core.jobs.disaster_recovery.salvage import read_salvaged
 from cluster_core.jobs.rebalance.local_replicas import NOBODY, read_replica_record
 from cluster_core.raft import UNKNOWN, Configuration, decode_configuration
@@ -93,6 +97,7 @@ class StoreInspection(msgspec.Struct, frozen=True, kw_only=True):
     inspected_at: Timestamp
     """Taken from the machine's wall clock."""
     groups: dict[GroupId, GroupInspection]
+    """Those in its catalog, and any other of which the store has something."""
     decided: list[tuple[bytes, bytes]]
     """The DATA pairs of the meta group, with its whole local log applied."""
 
@@ -118,10 +123,12 @@ async def inspect(engine: Engine, now: Timestamp) -> StoreInspection:
     name, identity = Identity.find(engine) or ("", None)
     if identity is None or identity.initial_cluster is None or identity.known is None:
         raise InvalidRequest("this server has never belonged to a cluster", errors=[])
-    tables = partition_table(identity.initial_cluster)
-    for group in tables:
+    stored = list(stored_groups(engine))
+    for group in stored:
         await _complete(engine, group)
     decided = _decided(engine)
+    catalog = catalog_in(identity.initial_cluster, decided.items())
+    tables = first_tables(identity.initial_cluster, catalog)
     next_ids = {META_GROUP: identity.known.members.next_number} | {
         int.from_bytes(key[3:], "big"): _decode_table(value).next_id
         for key, value in decided.items()
@@ -137,8 +144,8 @@ async def inspect(engine: Engine, now: Timestamp) -> StoreInspection:
         ceiling=0 if ceiling is None else int.from_bytes(ceiling, "big"),
         inspected_at=now,
         groups={
-            group: _group(engine, group, table, next_ids.get(group, table.next_id))
-            for group, table in tables.items()
+            group: _group(engine, group, tables.get(group), next_ids.get(group, 1))
+            for group in sorted({*tables, *stored})
         },
         decided=sorted(decided.items()),
     )
@@ -152,11 +159,14 @@ async def _complete(engine: Engine, group: GroupId) -> None:
 
 
 def _group(
-    engine: Engine, group: GroupId, founded: GroupTable, next_id: ReplicaId
+    engine: Engine, group: GroupId, founded: GroupTable | None, next_id: ReplicaId
 ) -> GroupInspection:
     replica_record = read_replica_record(engine, group)
-    is_founder = replica_record.here in founded.members
-    began = Configuration.of(founded.voters, founded.learners) if is_founder else UNKNOWN
+    began = UNKNOWN
+    if founded is not None:
+        next_id = max(next_id, founded.next_id)
+        if replica_record.here in founded.members:
+            began = Configuration.of(founded.voters, founded.learners)
     replica = (
         None
         if replica_record.here == NOBODY
@@ -228,4 +238,6 @@ def _decided(engine: Engine) -> dict[bytes, bytes]:
             state.update(zip(command.puts[::2], command.puts[1::2], strict=True))
             for key in command.deletes:
                 state.pop(key, None)
+            for begin, end in command.cleared:
+                state = {key: value for key, value in state.items() if not begin <= key < end}
     return state

@@ -6,23 +6,28 @@ The package docstring states the rules.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from hashlib import sha256
+from typing import Final
 
 import msgspec
 
+from cluster_core.catalog.database_table import DatabaseInfo, DatabaseRow, Founders
 from cluster_core.catalog.member_directory import Endpoints, KnownMembers
 from cluster_core.common.types import (
     META_GROUP,
     GroupId,
     NodeName,
     Timestamp,
-    group_of,
     partition_of_group,
 )
 from cluster_core.errors import InvalidRequest
-from cluster_core.jobs.disaster_recovery.catalog_state import carried_over
-from cluster_core.jobs.disaster_recovery.inspection import FORMAT, StoreInspection
+from cluster_core.jobs.disaster_recovery.catalog_state import carried_over, with_databases
+from cluster_core.jobs.disaster_recovery.databases import (
+    catalog_in,
+    live_rows,
+)
+from cluster_core.jobs.disaster_recovery.inspection import FORMAT, GroupInspection, StoreInspection
 from cluster_core.jobs.disaster_recovery.survivors import Loss, SurvivingGroup
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.membership.members import Member, initial_members
@@ -31,11 +36,16 @@ from cluster_core.topology.placement.meta_voters import VOTERS_MAX
 
 __all__ = ["LostMember", "PartitionPlan", "RecoveryPlan", "plan"]
 
+_UNSEEN: Final = GroupInspection(highest=0, replica=None, indexes=())
+
 
 class PartitionPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The recovery plan for one partition."""
 
+    database: str
     partition: int
+    """Its number within the database."""
+    group: GroupId
     node: NodeName
     """The server on which the partition continues, or starts empty."""
     learners: tuple[NodeName, ...]
@@ -72,7 +82,9 @@ class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The inspection digest by store id. No store may have run since."""
     partitions: tuple[PartitionPlan, ...]
     decisions: Loss
-    """The possible loss in the meta group: API keys and indexes."""
+    """The possible loss in the meta group: API keys, databases and indexes."""
+    orphans: int
+    """The number of surviving partitions that are deleted, since the catalog has lost their row."""
     gone: tuple[LostMember, ...]
     seal: bytes = b""
     """A digest of the other fields. The plan travels as a file, and applying a corrupt one on any
@@ -101,17 +113,21 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
     _require_survivors(remains)
     survivors = {one.name: one for one in sorted(remains, key=lambda one: one.name)}
     old = remains[0].initial_cluster
-    groups = [
-        SurvivingGroup({name: one.groups[number] for name, one in survivors.items()})
-        for number in range(len(old.groups))
-    ]
+    meta = _surviving(survivors, META_GROUP)
+    source = next(iter(meta.heirs()), None)
+    decisions = meta.loss(source)
+    before = [] if source is None else survivors[source].decided
+    catalog = catalog_in(old, before)
+    databases = [catalog.default, *(row.info for row in live_rows(catalog))]
+    groups = {META_GROUP: meta} | {
+        group: _surviving(survivors, group)
+        for info in databases
+        for group in info.partitions.groups
+    }
     members = tuple(_members(list(survivors.values())))
-    fates = tuple(
-        _plan_partitions(groups, [one.node_id for one in members if one.role != "witness"])
-    )
-    source = next(iter(groups[META_GROUP].heirs()), None)
-    decisions = groups[META_GROUP].loss(source)
-    if {decisions, *(fate.loss for fate in fates)} == {"nothing"}:
+    voters = [one.node_id for one in members if one.role != "witness"]
+    fates = {fate.group: fate for fate in _plan_partitions(databases, groups, voters)}
+    if {decisions, *(fate.loss for fate in fates.values())} == {"nothing"}:
         raise _refused(
             f"nothing is lost: {', '.join(survivors)} can go on without the others; start them "
             "normally, and remove each dead server with `kotoba members remove NAME --force`"
@@ -122,11 +138,22 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
         old,
         cluster_id=_cluster_id(old, members, until),
         members=members,
-        groups=tuple(_places(groups, members, fates)),
-        lost=(*old.lost, *_lost(fates, until)),
+        groups=tuple(
+            _places(groups, members, [fates[it] for it in catalog.default.partitions.groups])
+        ),
+        lost=(*old.lost, *_lost(databases, fates, until)),
     )
-    before = [] if source is None else survivors[source].decided
-    built = [one for fate in fates for one in groups[group_of(fate.partition)].indexes(fate.node)]
+    built = {
+        info.id: [
+            index
+            for group in info.partitions.groups
+            for index in groups[group].indexes(fates[group].node)
+        ]
+        for info in databases
+    }
+    rows = [_refounded(row, groups, fates) for _, row in sorted(catalog.rows.items())]
+    highest = max(group.highest for one in remains for group in one.groups.values())
+    decided = with_databases(carried_over(before, initial_cluster, built), rows, highest)
     version = max(one.known.members.cluster_version for one in remains)
     first_list = msgspec.structs.replace(initial_members(initial_cluster), cluster_version=version)
     return RecoveryPlan(
@@ -135,11 +162,12 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
         initial_cluster=initial_cluster,
         known=KnownMembers(first_list, {one.name: _place(one) for one in remains}),
         ceiling=until,
-        terms={number: group.next_term for number, group in enumerate(groups)},
-        decided=carried_over(before, initial_cluster, built),
+        terms={number: group.next_term for number, group in groups.items()},
+        decided=decided,
         as_found={one.store_id: one.digest for one in remains},
-        partitions=fates,
+        partitions=tuple(fates.values()),
         decisions=decisions,
+        orphans=len(_replicated(remains) - catalog.owners.keys() - {META_GROUP}),
         gone=tuple(_gone(remains)),
     ).sealed()
 
@@ -220,20 +248,33 @@ def _gone(remains: Sequence[StoreInspection]) -> Iterator[LostMember]:
 # Groups.
 
 
+def _surviving(survivors: Mapping[NodeName, StoreInspection], group: GroupId) -> SurvivingGroup:
+    """A survivor that had not learnt of the group's database has nothing of it."""
+    return SurvivingGroup({name: one.groups.get(group, _UNSEEN) for name, one in survivors.items()})
+
+
+def _replicated(remains: Iterable[StoreInspection]) -> set[GroupId]:
+    return {number for one in remains for number, group in one.groups.items() if group.replica}
+
+
 def _plan_partitions(
-    groups: Sequence[SurvivingGroup], voters: Sequence[NodeName]
+    databases: Iterable[DatabaseInfo],
+    groups: Mapping[GroupId, SurvivingGroup],
+    voters: Sequence[NodeName],
 ) -> Iterator[PartitionPlan]:
     """Plan each partition. Among equal candidates, choose the server with the fewest so far."""
     burden = Counter[NodeName]()
-    for number, group in enumerate(groups):
-        if number == META_GROUP:
-            continue
+    owners = {group: info for info in databases for group in info.partitions.groups}
+    for number, info in owners.items():
+        group = groups[number]
         heirs = group.heirs()
         node = min(heirs or voters, key=lambda name: (name not in voters, burden[name], name))
         heir = node if heirs else None
         burden[node] += 1
         yield PartitionPlan(
-            partition=partition_of_group(number),
+            database=info.name,
+            partition=info.partitions.relative(partition_of_group(number)),
+            group=number,
             node=node,
             learners=tuple(name for name in group.replicas if name != node),
             loss=group.loss(heir),
@@ -243,7 +284,9 @@ def _plan_partitions(
 
 
 def _places(
-    groups: Sequence[SurvivingGroup], members: Sequence[Profile], fates: Sequence[PartitionPlan]
+    groups: Mapping[GroupId, SurvivingGroup],
+    members: Sequence[Profile],
+    fates: Sequence[PartitionPlan],
 ) -> Iterator[Places]:
     """Yield the placement of the meta group, which is on every member, then of each partition."""
     numbers = {member.node_id: number for number, member in enumerate(members)}
@@ -253,7 +296,23 @@ def _places(
     yield Places((*voters, *witnesses), odd, groups[META_GROUP].next_id)
     for fate in fates:
         nodes = tuple(numbers[name] for name in (fate.node, *fate.learners))
-        yield Places(nodes, 1, groups[group_of(fate.partition)].next_id)
+        yield Places(nodes, 1, groups[fate.group].next_id)
+
+
+def _refounded(
+    row: DatabaseRow,
+    groups: Mapping[GroupId, SurvivingGroup],
+    fates: Mapping[GroupId, PartitionPlan],
+) -> DatabaseRow:
+    """Like :func:`_places` for another database. A drop need not wait for the lost servers."""
+    if not row.info.is_live:
+        return DatabaseRow(msgspec.structs.replace(row.info, state="dropped"))
+    own = [fates[group] for group in row.info.partitions.groups]
+    return DatabaseRow(
+        row.info,
+        first_replica=max(groups[fate.group].next_id for fate in own),
+        founders=tuple(Founders((fate.node, *fate.learners), 1) for fate in own),
+    )
 
 
 def _cluster_id(old: InitialCluster, members: Sequence[Profile], until: Timestamp) -> str:
@@ -263,9 +322,14 @@ def _cluster_id(old: InitialCluster, members: Sequence[Profile], until: Timestam
 
 
 def _lost(
-    fates: Iterable[PartitionPlan], until: Timestamp
+    databases: Iterable[DatabaseInfo], fates: Mapping[GroupId, PartitionPlan], until: Timestamp
 ) -> Iterator[tuple[Timestamp, Timestamp]]:
     """Yield the time range in which writes may have been lost, if any."""
-    since = [fate.written_at for fate in fates if fate.loss != "nothing"]
+    since = [
+        max(fates[group].written_at, info.created_at)
+        for info in databases
+        for group in info.partitions.groups
+        if fates[group].loss != "nothing"
+    ]
     if since:
         yield min(since), until

@@ -5,10 +5,14 @@ from __future__ import annotations
 from itertools import chain
 
 from cluster_core.catalog.identity import Identity, membership_records
-from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import InvalidRequest
+from cluster_core.jobs.disaster_recovery.databases import (
+    catalog_in,
+    first_tables,
+    stored_groups,
+)
 from cluster_core.jobs.disaster_recovery.inspection import FORMAT, inspect
 from cluster_core.jobs.disaster_recovery.planning import RecoveryPlan
 from cluster_core.jobs.disaster_recovery.salvage import SALVAGED_KEY, read_salvaged
@@ -50,7 +54,12 @@ async def rewrite(engine: Engine, recovery_plan: RecoveryPlan) -> bool:
     batch = engine.batch()
     _put_node(batch, recovery_plan)
     with_gaps = read_salvaged(engine) or ()
-    for group, table in partition_table(recovery_plan.initial_cluster).items():
+    cluster = recovery_plan.initial_cluster
+    tables = first_tables(cluster, catalog_in(cluster, recovery_plan.decided))
+    for group in stored_groups(engine):
+        if group not in tables:  # its database was dropped, or is not in the surviving catalog
+            _clear(batch, group)
+    for group, table in tables.items():
         here = table.replica_at(name)
         if here is not None:
             left = read_replica_record(engine, group)

@@ -21,7 +21,13 @@ from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Engine
-from cluster_core.common.types import META_GROUP, Digest, EntityId, GroupId, group_of, partition_of
+from cluster_core.common.types import (
+    META_GROUP,
+    Digest,
+    EntityId,
+    GroupId,
+    ReplicaId,
+)
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.indexes.definitions import (
     NO_INDEXES,
@@ -32,6 +38,11 @@ from cluster_core.graph.indexes.definitions import (
 )
 from cluster_core.graph.indexes.derived import edge_keys
 from cluster_core.graph.model.records import edge_ends, record_kind, record_labels
+from cluster_core.jobs.disaster_recovery.databases import (
+    catalog_in,
+    first_tables,
+    stored_groups,
+)
 from cluster_core.jobs.rebalance.local_replicas import (
     NOBODY,
     LocalReplicaRecord,
@@ -45,6 +56,7 @@ from cluster_core.replication.log_store import INITIAL_TERM, LogStore
 from cluster_core.replication.replica import applied_state, read_applied
 from cluster_core.storage import keys
 from cluster_core.storage.salvage import Gap
+from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["SALVAGED_KEY", "read_salvaged", "reconcile"]
 
@@ -78,18 +90,44 @@ async def reconcile(engine: Engine, gaps: Sequence[Gap], identity: Mapping[bytes
             "nothing readable says which cluster this store belonged to: restore a backup",
             errors=[],
         )
-    with_gaps = []
-    for group, table in partition_table(found.initial_cluster).items():
-        prefix = keys.group_prefix(group)
-        own = [gap for gap in gaps if gap.begin < keys.after(prefix) and prefix < gap.end]
-        _restore_local_replicas(engine, group, own, table.replica_at(name) or table.next_id)
-        if own or not _log_covers_state(engine, group):
-            _rebuild(engine, group, own, found.initial_cluster.partition_count)
-            with_gaps.append(group)
+    cluster = found.initial_cluster
+    meta = partition_table(cluster)[META_GROUP]
+    has_gaps = {META_GROUP: _reconcile_group(engine, META_GROUP, gaps, _id_in(meta, name), None)}
+    catalog = catalog_in(cluster, _table(engine, META_GROUP, keys.STATE))
+    tables = first_tables(cluster, catalog)
+    for group in sorted({*tables, *stored_groups(engine)} - {META_GROUP}):
+        owner, replica = catalog.owners.get(group), _id_in(tables.get(group), name)
+        partitions = None if owner is None else owner.partitions
+        has_gaps[group] = _reconcile_group(engine, group, gaps, replica, partitions)
+    with_gaps = [group for group in has_gaps if has_gaps[group]]
     batch = engine.batch()
     batch.put(RAFT, SALVAGED_KEY, msgspec.msgpack.encode(with_gaps))
     engine.write(batch)
     await engine.sync()
+
+
+def _id_in(founded: GroupTable | None, name: str) -> ReplicaId:
+    return NOBODY if founded is None else founded.replica_at(name) or founded.next_id
+
+
+def _reconcile_group(
+    engine: Engine,
+    group: GroupId,
+    gaps: Sequence[Gap],
+    replica: ReplicaId,
+    partitions: Partitions | None,
+) -> bool:
+    """Return True if the group has gaps. ``partitions`` are those of its database, if any."""
+    prefix = keys.group_prefix(group)
+    own = [gap for gap in gaps if gap.begin < keys.after(prefix) and prefix < gap.end]
+    _restore_local_replicas(engine, group, own, replica)
+    if not own and _log_covers_state(engine, group):
+        return False
+    _rebuild(engine, group, own)
+    if partitions is not None:
+        _write(engine, _obsolete_entries(engine, group, partitions))
+        _write(engine, _derived_entries(engine, group, partitions))
+    return True
 
 
 def _restore_local_replicas(
@@ -113,8 +151,8 @@ def _log_covers_state(engine: Engine, group: GroupId) -> bool:
     return log.first_index() - 1 <= applied <= log.last_index()
 
 
-def _rebuild(engine: Engine, group: GroupId, gaps: Sequence[Gap], partition_count: int) -> None:
-    """Fill the gaps from the log, start the log afresh, and derive the rest from the records."""
+def _rebuild(engine: Engine, group: GroupId, gaps: Sequence[Gap]) -> None:
+    """Fill the gaps from the log, and start the log afresh."""
     log, (applied, written_at) = LogStore(engine, group), read_applied(engine, group)
     entries = _last_run(log, applied or log.last_index())
     commands = [decode_command(entry.data) for entry in entries if entry.data and not entry.kind]
@@ -137,8 +175,6 @@ def _rebuild(engine: Engine, group: GroupId, gaps: Sequence[Gap], partition_coun
         log.save_hard_state(batch, HardState(term))
         batch.put(DATA, *applied_state(group, applied, written_at))
     engine.write(batch)
-    _write(engine, _obsolete_entries(engine, group, partition_count))
-    _write(engine, _derived_entries(engine, group, partition_count))
 
 
 def _last_run(log: LogStore, up_to: int) -> list[Entry]:
@@ -177,26 +213,26 @@ def _table(engine: Engine, group: GroupId, table: bytes) -> Iterator[tuple[bytes
     return engine.scan(DATA, prefix, keys.after(prefix))
 
 
-def _obsolete_entries(engine: Engine, group: GroupId, partition_count: int) -> Iterator[_Write]:
+def _obsolete_entries(engine: Engine, group: GroupId, partitions: Partitions) -> Iterator[_Write]:
     """Delete what is derived from this partition's records. The index builder builds a property
     index again where its definition is missing; a recovery rebuilds unique indexes anyway."""
     for table in (keys.LABEL, keys.OUT, keys.PROPERTY):
         yield from ((key, None) for key, _ in _table(engine, group, table))
     for key, _ in _table(engine, group, keys.IN):
         _, source, _ = keys.split_adjacency(keys.split_version(key)[0])
-        if group_of(partition_of(source, partition_count)) == group:
+        if partitions.group_of(source) == group:
             yield key, None
     for key, value in _table(engine, group, keys.INDEX):
-        if group != META_GROUP and not is_constraint(decode_definition(value)):
+        if not is_constraint(decode_definition(value)):
             yield key, None
 
 
-def _derived_entries(engine: Engine, group: GroupId, partition_count: int) -> Iterator[_Write]:
+def _derived_entries(engine: Engine, group: GroupId, partitions: Partitions) -> Iterator[_Write]:
     """Label and adjacency entries of every version. An edge with a lost end here is deleted."""
 
     def is_lost(vertex: Digest) -> bool:
         key = keys.entity(group, vertex)
-        is_here = group_of(partition_of(vertex, partition_count)) == group
+        is_here = partitions.group_of(vertex) == group
         return is_here and engine.first(DATA, key, key + keys.ALL_VERSIONS) is None
 
     by_entity = groupby(_table(engine, group, keys.ENTITY), lambda pair: keys.entity_id(pair[0]))
@@ -207,20 +243,22 @@ def _derived_entries(engine: Engine, group: GroupId, partition_count: int) -> It
             continue
         before: list[bytes] = []
         for key, record in versions:
-            after = _entries_of(group, entity, record, partition_count)
+            after = _entries_of(group, entity, record, partitions)
             written_at = keys.split_version(key)[1]
             for user_key, value in entry_changes(before, after):
                 yield keys.versioned(user_key, written_at), value
             before = after
 
 
-def _entries_of(group: GroupId, entity: EntityId, record: bytes, count: int) -> list[bytes]:
+def _entries_of(
+    group: GroupId, entity: EntityId, record: bytes, partitions: Partitions
+) -> list[bytes]:
     if not record:
         return []
     labels = record_labels(record)
     entries = entry_keys(group, record_kind(record), entity, labels, {}, NO_INDEXES)
     if ends := edge_ends(record):
-        halves = edge_keys(entity, labels[0], ends[0], ends[1], Partitions(0, count))
+        halves = edge_keys(entity, labels[0], ends[0], ends[1], partitions)
         entries += [key for key in halves if key.startswith(keys.group_prefix(group))]
     return entries
 

@@ -58,8 +58,8 @@ def test_a_single_survivor_recovers_with_one_command(
     assert "node1 will be a new cluster" in shown.out
     assert "node5  node5:1" in shown.out
     lines = [" ".join(line.split()) for line in shown.out.splitlines()]
-    assert f"0 node1 what was written after {rfc3339(WRITTEN_AT)}" in lines
-    assert "1-2 node1 everything: nothing is left, and they begin empty" in lines
+    assert f"neo4j 0 node1 what was written after {rfc3339(WRITTEN_AT)}" in lines
+    assert "neo4j 1-2 node1 everything: nothing is left, and they begin empty" in lines
     assert "API keys that were revoked" in shown.out
     assert "nothing was changed, because stdin is not a terminal" in shown.err
     assert recover(folder, "--json") == 0

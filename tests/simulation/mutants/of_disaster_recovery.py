@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from typing import Any
 
 import pytest
 
-from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.disaster_recovery import planning
 from cluster_core.jobs.disaster_recovery.catalog_state import Pairs, carried_over
 from cluster_core.jobs.disaster_recovery.survivors import SurvivingGroup
@@ -45,9 +44,7 @@ def reuses_replica_ids(patch: pytest.MonkeyPatch) -> None:
 def keeps_stale_placement_tables(patch: pytest.MonkeyPatch) -> None:
     """Recovery carries over the meta group's old placement tables."""
 
-    def with_tables(
-        before: Pairs, initial_cluster: InitialCluster, built: Sequence[IndexDefinition]
-    ) -> Pairs:
+    def with_tables(before: Pairs, initial_cluster: InitialCluster, built: Any) -> Pairs:
         tables = [pair for pair in before if pair[0][2:3] == keys.PLACEMENT]
         return [*carried_over(before, initial_cluster, built), *tables]
 

@@ -91,7 +91,7 @@ async def lose_a_majority(world: World) -> None:
         world.give_up(node)
     applied = [_applied(node, world.groups[1:]) for node in survivors]
     partitions = (await refound(world, survivors)).partitions
-    empty = {group_of(fate.partition) for fate in partitions if fate.loss == "everything"}
+    empty = {fate.group for fate in partitions if fate.loss == "everything"}
     vertices = [vertex for group, vertex in made.items() if group not in empty]
     watch = Watch(world)
     for node in survivors:

@@ -221,6 +221,11 @@ def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
         )
     if recovery_plan.decisions in ("damaged parts", "everything"):
         yield "API keys, users and indexes may be lost. A cluster without keys or users is open."
+    if recovery_plan.orphans:
+        yield (
+            f"The catalog has lost the databases of {recovery_plan.orphans:,} surviving "
+            "partitions. They will be deleted: restore those databases from a backup."
+        )
     if recovery_plan.decisions != "nothing":
         yield (
             "API keys that were revoked lately may let people in again: look at `kotoba keys list`."
@@ -230,14 +235,14 @@ def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
 
 def _table(partitions: Iterable[PartitionPlan]) -> Table:
     """Build the table, with one row for partitions with the same outcome."""
-    rows: dict[tuple[str, str, bool], list[PartitionPlan]] = {}
+    rows: dict[tuple[str, str, str, bool], list[PartitionPlan]] = {}
     for one in partitions:
-        rows.setdefault((one.node, one.loss, one.differs), []).append(one)
+        rows.setdefault((one.database, one.node, one.loss, one.differs), []).append(one)
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
-    for name in ("partitions", "go on at", "what may be lost"):
-        table.add_column(name)
-    for (node, _, _), alike in rows.items():
-        table.add_row(_ranges([one.partition for one in alike]), node, _loss(alike))
+    for name in ("database", "partitions", "go on at", "what may be lost"):
+        table.add_column(name, overflow="fold")
+    for (database, node, _, _), alike in rows.items():
+        table.add_row(database, _ranges([one.partition for one in alike]), node, _loss(alike))
     return table
 
 
@@ -274,8 +279,10 @@ def _document(recovery_plan: RecoveryPlan) -> dict[str, Any]:
         "nodes": [member.node_id for member in recovery_plan.initial_cluster.members],
         "given_up": [{"node_id": one.name, "address": one.address} for one in recovery_plan.gone],
         "decisions_lost": recovery_plan.decisions,
+        "orphans": recovery_plan.orphans,
         "partitions": [
             {
+                "database": one.database,
                 "partition": one.partition,
                 "node_id": one.node,
                 "learners": one.learners,

@@ -33,7 +33,7 @@ def carried(declared: list[IndexDefinition], built: list[IndexDefinition]) -> di
     before = [
         (keys.index_definition(META_GROUP, one.id), encode_definition(one)) for one in declared
     ]
-    after = carried_over(before, NEW, built)
+    after = carried_over(before, NEW, {0: built})
     found = [decode_definition(value) for key, value in after if key[2:3] == keys.INDEX]
     return {one.id: one.state for one in found}
 
@@ -46,7 +46,7 @@ def test_members_and_tables_are_reset_and_other_catalog_state_is_kept() -> None:
         (keys.state(META_GROUP, INITIAL_CLUSTER), b"the old one"),
         (keys.placement(META_GROUP, 1), b"an old table"),
     ]
-    after = dict(carried_over(before, NEW, []))
+    after = dict(carried_over(before, NEW, {0: []}))
     assert after == {
         other: b"as they are",
         keys.state(META_GROUP, INITIAL_CLUSTER): msgspec.msgpack.encode(NEW),
@@ -84,7 +84,7 @@ def test_the_later_of_two_indexes_on_one_property_is_kept() -> None:
 
 
 def test_no_index_reuses_an_id_known_to_a_partition() -> None:
-    after = dict(carried_over([], NEW, [index(7, GONE)]))
+    after = dict(carried_over([], NEW, {0: [index(7, GONE)]}))
     assert after[keys.state(META_GROUP, LAST_INDEX_STATE)] == (7).to_bytes(4, "big")
 
 

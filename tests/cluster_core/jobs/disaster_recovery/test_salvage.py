@@ -4,6 +4,7 @@ what is readable."""
 from __future__ import annotations
 
 import asyncio
+import json
 import random
 import shutil
 from contextlib import asynccontextmanager
@@ -156,3 +157,23 @@ async def test_what_refers_to_the_records_of_a_lost_block_is_removed(tmp_path, c
     items = await recovered_items(tmp_path, file)
     assert COUNT * 0.7 < len(items) < COUNT
     assert "records in unreadable blocks" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+async def test_a_damaged_block_of_another_database_is_salvaged(tmp_path, capsys):
+    async with running(tmp_path, SHORT_LOGS) as server:
+        await server.create_database("shop", 3, timeout_ms=30_000)
+        await fill(server.database("shop"))
+    flip(data_sst(tmp_path), 0.3)
+    mark_damaged(str(tmp_path), "a read failed")
+    await asyncio.to_thread(recover, tmp_path, yes=True, as_json=True)
+    planned = json.loads(capsys.readouterr().out)["partitions"]
+    assert {one["database"] for one in planned if one["lost"] == "damaged parts"} == {"shop"}
+    assert [one["partition"] for one in planned] == [0, 1, 0, 1, 2]
+    async with running(tmp_path) as server:
+        shop = server.database("shop")
+        await rows(shop, "CALL db.awaitIndexes()")
+        items = await rows(shop, "MATCH (n) RETURN n.i ORDER BY n.i")
+        assert len(items) > COUNT // 2
+        assert await rows(shop, "MATCH (n:Item) WHERE n.i >= 0 RETURN n.i ORDER BY n.i") == items
+        assert await rows(server, "MATCH (n) RETURN count(n)") == [[0]]
