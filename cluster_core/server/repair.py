@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
@@ -32,7 +32,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock, wall_of
 from cluster_core.common.ports import Transport, Volume
 from cluster_core.common.status import DamageStatus
-from cluster_core.common.types import META_GROUP, NodeId, NodeName, partition_of_group
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName, partition_of_group
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import (
     InternalError,
@@ -52,6 +52,8 @@ REPLACE: Final = "replace"
 """The RPC method by which a server asks a member to approve replacing its damaged store."""
 
 _QUORUM_CHECK_S: Final = 3.0
+_CHECKS_PER_TURN: Final = 16
+"""Each check may have to open its database."""
 _CALL_TIMEOUT_S: Final = 5.0
 _RETRY_S: Final = 0.5
 _REPORT_REPAIRED_MS: Final = 3_600_000
@@ -252,14 +254,14 @@ class Replacements:
         meta: MetaGroup,
         members: Members,
         placements: Placements,
-        reads: Reads,
+        reads_of: Callable[[GroupId], Reads],
         clock: HybridClock,
         cluster_id: str,
     ) -> None:
         self._meta = meta
         self._members = members
         self._placements = placements
-        self._reads = reads
+        self._reads_of = reads_of
         self._clock = clock
         self._cluster_id = cluster_id
         meta.serve(_DECIDE, self._decide)
@@ -295,19 +297,24 @@ class Replacements:
     async def _require_quorums_without(self, stores: set[NodeId]) -> None:
         """A linearizable read proves a quorum, since the damaged store no longer takes part."""
         self._placements.refresh()
-        partitions = [
-            partition_of_group(group)
+        groups = [
+            group
             for group, table in self._placements.tables.items()
             if group != META_GROUP and not stores.isdisjoint(table.members.values())
         ]
-        deadline = within(_QUORUM_CHECK_S)
-        confirmed = await asyncio.gather(*(self._has_quorum(one, deadline) for one in partitions))
+        checks = []
+        async with asyncio.TaskGroup() as tasks:
+            for group in groups:
+                checks.append(tasks.create_task(self._has_quorum(group, within(_QUORUM_CHECK_S))))
+                if not len(checks) % _CHECKS_PER_TURN:
+                    await asyncio.sleep(0)
+        confirmed = [check.result() for check in checks]
         if missing := confirmed.count(False):
             raise Refused(f"{missing} of its partitions have no quorum without it")
 
-    async def _has_quorum(self, partition: int, deadline: float) -> bool:
+    async def _has_quorum(self, group: GroupId, deadline: float) -> bool:
         try:
-            await self._reads.strong(partition, deadline)
+            await self._reads_of(group).strong(partition_of_group(group), deadline)
         except KotobaError:
             return False
         return True

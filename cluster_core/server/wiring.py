@@ -375,7 +375,7 @@ class Subsystems(ABC):
             meta,
             self.members,
             self.placements,
-            self.default.reads,
+            lambda group: self.databases.of_group(group).reads,
             self.clock,
             self.initial_cluster.cluster_id,
         )
