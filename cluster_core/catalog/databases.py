@@ -228,7 +228,7 @@ class Databases:
         """Create a database, and return once each of its partitions has a leader.
 
         Raises InvalidRequest for a bad name or at a limit, AlreadyExists, a RetryError if nothing
-        was created, or OutcomeUnknown. A standby creates only ``restoring`` databases.
+        was created, or OutcomeUnknown.
         """
         name = valid_name(name)
         if not 1 <= partition_count <= PARTITIONS_MAX:
@@ -342,15 +342,19 @@ class Databases:
         """As :meth:`MetaGroup.leading`, in a turn in which lookups reflect every proposal."""
         return await self._placements.leading()
 
-    def draft_restoring(self, name: str, partition_count: int) -> tuple[DatabaseInfo, Draft]:
+    def draft_restoring(
+        self, name: str, partition_count: int, *, is_mirror: bool = False
+    ) -> tuple[DatabaseInfo, Draft]:
         """Begin a command that creates a ``restoring`` database, in the turn of :meth:`leading`.
 
-        The caller adds the job that fills it, so that neither exists without the other.
+        The caller adds the job that fills it, so that neither exists without the other. Neither
+        the mode nor a guard refuses a standby's mirror of its primary's database.
         """
         replica, evaluation = self._meta.leading()
-        _require_writable(evaluation)
+        if not is_mirror:
+            _require_writable(evaluation)
         request = _Create(name, partition_count, "restoring", self._clock.now())
-        row = self._new_row(self._router.node_id, request, evaluation)
+        row = self._new_row(self._router.node_id, request, evaluation, is_mirror=is_mirror)
         return row.info, self._draft_new(replica, row)
 
     async def begin_drop(self, database: DatabaseId) -> None:
@@ -386,14 +390,16 @@ class Databases:
         row = self._table.rows.get(info.id)
         return row is not None and (row.creator, info.created_at) == (peer, request.requested_at)
 
-    def _new_row(self, peer: NodeId, request: _Create, evaluation: Evaluation) -> DatabaseRow:
+    def _new_row(
+        self, peer: NodeId, request: _Create, evaluation: Evaluation, *, is_mirror: bool = False
+    ) -> DatabaseRow:
         self._require_version()
         name, named = valid_name(request.name), self._table.named
         if request.state == "online":
             _require_writable(evaluation)
         if name in named:
             raise _exists(named[name])
-        for guard in self.creation_guards:
+        for guard in () if is_mirror else self.creation_guards:
             guard(evaluation)
         if len(named) >= DATABASES_MAX:
             raise _invalid("name", f"a cluster has at most {DATABASES_MAX:,} databases")

@@ -21,6 +21,7 @@ __all__ = [
     "ClusterStatus",
     "DamageState",
     "DamageStatus",
+    "DatabaseFollowStatus",
     "FollowState",
     "FollowStatus",
     "HealthStatus",
@@ -267,6 +268,16 @@ FollowState = Literal[
 ]
 
 
+class DatabaseFollowStatus(msgspec.Struct, kw_only=True):
+    """The standby replication of one database."""
+
+    name: str
+    state: FollowState
+    """A promotion drops a database that is still `copying`."""
+    applied: str | None
+    """All of the primary's changes to this database up to this time are applied."""
+
+
 class FollowStatus(msgspec.Struct, kw_only=True):
     """The state of standby replication, as returned by ``GET /v1/follow``."""
 
@@ -278,7 +289,7 @@ class FollowStatus(msgspec.Struct, kw_only=True):
     """The id of the other cluster."""
     source: str | None
     applied: str | None
-    """All of the primary's changes up to this time are applied."""
+    """All of the primary's changes up to this time are applied, in every copied database."""
     lag_ms: int | None
     """The age of `applied`, while this cluster is a standby."""
     source_seen: str | None
@@ -293,6 +304,8 @@ class FollowStatus(msgspec.Struct, kw_only=True):
     """Why the last switchover was refused."""
     problem: str | None
     """The problem that blocks replication."""
+    databases: list[DatabaseFollowStatus] = []
+    """Each database that is or was replicated. Only `/v1/follow` lists them."""
 
 
 class UpgradeStatus(msgspec.Struct, kw_only=True):

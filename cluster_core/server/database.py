@@ -47,6 +47,7 @@ from cluster_core.errors import NotFound
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.new_databases import NewDatabases
 from cluster_core.jobs.ingest.restores import Restores
+from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
@@ -308,6 +309,9 @@ class Database:
             targets=self._server.targets,
             credentials=self._server.credentials,
             on_change=partial(self._server.events.restore_changed, self.id),
+        )
+        self.standby_partitions = StandbyPartitions(
+            self.restores.partitions, self.router, self.engine, self.clock
         )
 
     @cached_property

@@ -32,6 +32,8 @@ __all__ = [
     "Entity",
     "Follow",
     "FollowState",
+    "FollowedDatabase",
+    "FollowedDatabaseState",
     "Graph",
     "HeardState",
     "Index",
@@ -116,6 +118,20 @@ if TYPE_CHECKING:
         "handing_over",
         "emptying",
     ]
+    FollowedDatabaseState: TypeAlias = Literal[
+        "open",
+        "copying",
+        "following",
+        "stopped",
+        "switching",
+        "opening",
+        "promoting",
+        "promoted",
+        "fencing",
+        "fenced",
+        "handing_over",
+        "emptying",
+    ]
     HeardState: TypeAlias = Literal["active", "suspected", "failed"]
     IndexState: TypeAlias = Literal["building", "conflicted", "ready", "dropping", "gone"]
     MemberRole: TypeAlias = Literal["voter", "witness"]
@@ -178,6 +194,7 @@ else:  # a newer database may say more
     ClusterStatusMode = str
     CypherStatisticsConsistency = str
     FollowState = str
+    FollowedDatabaseState = str
     HeardState = str
     IndexState = str
     MemberRole = str
@@ -384,7 +401,7 @@ class Follow(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The id of the other cluster."""
     source: str | None
     applied: str | None
-    """All of the primary's changes up to this time are applied."""
+    """All of the primary's changes up to this time are applied, in every copied database."""
     lag_ms: int | None
     """The age of ``applied``, while this cluster is a standby."""
     source_seen: str | None
@@ -399,6 +416,18 @@ class Follow(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Why the last switchover was refused."""
     problem: str | None
     """The problem that blocks replication."""
+    databases: list[FollowedDatabase] | None = None
+    """Each database that is or was replicated. Only ``/v1/follow`` lists them."""
+
+
+class FollowedDatabase(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The replication state of one database."""
+
+    name: str
+    state: FollowedDatabaseState
+    """A promotion drops a database that is still ``copying``."""
+    applied: str | None
+    """All of the primary's changes to this database up to this time are applied."""
 
 
 class Graph(Struct, frozen=True, kw_only=True, omit_defaults=True):

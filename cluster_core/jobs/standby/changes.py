@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
-from cluster_core.common.types import group_of
 from cluster_core.errors import Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.segments import SegmentBuilder, encode_page
@@ -42,19 +42,17 @@ class Changes:
         engine: Engine,
         backups: Backups,
         *,
-        partition_count: int,
         page_rows: int,
     ) -> None:
         self._host = host
         self._closed = closed
         self._engine = engine
         self._backups = backups
-        self._count = partition_count
         self._page_rows = page_rows
         self._looked = 0
 
     async def pages(
-        self, span: Span, place: Place, deadline: float
+        self, database: DatabaseInfo, span: Span, place: Place, deadline: float
     ) -> tuple[list[bytes], Place | None]:
         """Return the segments from ``place`` on, and the place to continue from.
 
@@ -62,31 +60,42 @@ class Changes:
         """
         pages: list[bytes] = []
         draft, (partition, cursor), size = SegmentBuilder(self._page_rows), place, 0
-        while partition < self._count and not draft.is_full and size < ANSWER_BYTES:
-            replica = self._host.replicas.get(group_of(partition))
+        partitions = database.partitions
+        while partition < partitions.count and not draft.is_full and size < ANSWER_BYTES:
+            replica = self._host.replicas.get(partitions.groups[partition])
             if replica is not None and self._closed.of(replica.group).timestamp >= span.upto:
-                rest = await self._read_here(replica, span, cursor, draft)
+                rest = await self._read_here(replica, partitions, span, cursor, draft)
             else:
                 page = await self._backups.page(
-                    partition, span.after, span.upto, cursor, deadline, by_time=True
+                    partition,
+                    span.after,
+                    span.upto,
+                    cursor,
+                    deadline,
+                    by_time=True,
+                    database=database.id,
                 )
                 rest, size = page.cursor, size + len(page.packed)
                 pages += [] if page.is_empty else [page.packed]
             partition, cursor = (partition + 1, b"") if rest is None else (partition, rest)
         if draft.page:
             pages.append(encode_page(draft.page)[1])
-        return pages, (partition, cursor) if partition < self._count else None
+        return pages, (partition, cursor) if partition < partitions.count else None
 
     async def _read_here(
-        self, replica: Replica, span: Span, cursor: bytes, draft: SegmentBuilder
+        self,
+        replica: Replica,
+        partitions: Partitions,
+        span: Span,
+        cursor: bytes,
+        draft: SegmentBuilder,
     ) -> bytes | None:
         """Read a local replica into ``draft``. Returns the next cursor, or None at the end."""
         _require_kept(replica, span)
         if replica.applied_timestamp <= (span.after or 0):
             return None  # timestamps ascend along a log
-        scanning = BackupScanner(
-            self._engine, Partitions(0, self._count), replica.group - 1, span, 0
-        )
+        relative = partitions.groups.index(replica.group)
+        scanning = BackupScanner(self._engine, partitions, relative, span, 0)
         for position, rows, requests in scanning.by_time(cursor):
             for row in rows:
                 draft.add(row)
@@ -104,8 +113,6 @@ class Changes:
 def _require_kept(replica: Replica, span: Span) -> None:
     """Check before each time slice that the replica was not replaced or garbage-collected."""
     if replica.failed is not None:
-        raise Unavailable(
-            f"the copy of partition {replica.group - 1} was removed while it was being read"
-        )
+        raise Unavailable("a replica was removed while it was being read")
     if replica.kept_since > (span.after or 0):
         raise collected(replica.kept_since)

@@ -10,26 +10,29 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
 from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import FollowState
-from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import Timestamp
-from cluster_core.errors import KotobaError, Unavailable
+from cluster_core.errors import Unavailable
 from cluster_core.jobs.backup.pins import Pins
+from cluster_core.jobs.ingest.partitions import all_of
+from cluster_core.jobs.standby.databases import OpenDatabase, OtherDatabases
 from cluster_core.jobs.standby.initial_copy import InitialCopy
-from cluster_core.jobs.standby.partitions import StandbyPartitions
+from cluster_core.jobs.standby.mirrors import Mirrors
 from cluster_core.jobs.standby.primary import pin_of
 from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, PrimaryLink
 from cluster_core.jobs.standby.puller import WindowPuller
+from cluster_core.jobs.standby.retries import RETRY_S, repeat
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps, Point
 from cluster_core.replication.evaluation import Draft, Evaluation
@@ -42,9 +45,8 @@ LOOK_EVERY_S: Final = 0.05
 REST_S: Final = 0.5
 """The polling interval in states that need no work."""
 
-RETRY_S: Final = 0.2
-PASSING_S: Final = 2.0
-"""An error is reported once it has lasted this long, and is then retried less often."""
+LEARN_S_PER_DATABASE: Final = 0.001
+"""The states of other databases are polled less often, the more there are."""
 
 _AT_REST: Final = ("open", "fenced", "stopped")
 
@@ -57,8 +59,7 @@ class StandbyDriver:
         meta: MetaGroup,
         standby_states: StandbyStateTable,
         link: PrimaryLink,
-        partitions: StandbyPartitions,
-        copying: InitialCopy,
+        others: OtherDatabases,
         *,
         closed: ClosedTimestamps,
         pins: Pins,
@@ -70,8 +71,11 @@ class StandbyDriver:
         self._meta = meta
         self._standby_states = standby_states
         self._link = link
-        self._partitions = partitions
-        self._copying = copying
+        self._others = others
+        self._default = default = others.open(others.catalog.default)
+        self._copying = InitialCopy(meta, standby_states, link, default.restores, clock)
+        self._learned: dict[DatabaseId, StandbyState] = {}
+        self._learn_at = 0.0
         self._closed = closed
         self._pins = pins
         self._credentials = credentials
@@ -89,7 +93,9 @@ class StandbyDriver:
             while True:
                 standby_state, replica = self._standby_states.applied(), self._meta.replica
                 if standby_state is not learned:
-                    self._learn(learned := standby_state)
+                    self._learn(self._others.catalog.default, learned := standby_state)
+                if standby_state.other:
+                    self._learn_others()
                 if standby_state.state != state:
                     self._on_change(state := standby_state.state)
                 led = None if replica is None else replica.evaluation
@@ -100,62 +106,80 @@ class StandbyDriver:
                         work = tasks.create_task(self._work(state))
                 await (rests if state in _AT_REST else looks).next()
 
-    def _learn(self, standby_state: StandbyState) -> None:
-        for group, index in enumerate(standby_state.indexes, start=1):
+    def _learn(self, info: DatabaseInfo, standby_state: StandbyState) -> None:
+        for group, index in zip(info.partitions.groups, standby_state.indexes, strict=False):
             self._closed.learn(group, Point(standby_state.applied, index))
 
-    async def _work(self, state: FollowState) -> None:
-        pulling = WindowPuller(
-            self._meta,
-            self._standby_states,
-            self._link,
-            self._partitions,
+    def _learn_others(self) -> None:
+        if within(0) < self._learn_at:
+            return
+        before, self._learned = self._learned, {}
+        for info, standby_state in self._others.states():
+            self._learned[info.id] = standby_state
+            if standby_state is not before.get(info.id):
+                self._learn(info, standby_state)
+        self._learn_at = within(LEARN_S_PER_DATABASE * len(self._learned))
+
+    def _puller(
+        self, database: OpenDatabase, states: StandbyStateTable, link: PrimaryLink
+    ) -> WindowPuller:
+        return WindowPuller(
+            database.meta,
+            states,
+            link,
+            database.standby_partitions,
             self._credentials,
             self._clock,
             self._limits,
         )
-        lasts_at: float | None = None
-        while (standby_state := self._standby_states.applied()).state == state:
-            try:
-                await self._step(standby_state, pulling)
-                lasts_at = None
-            except KotobaError as error:
-                lasts_at = lasts_at or within(PASSING_S)
-                if within(0) >= lasts_at:
-                    await self._record_problem(state, error)
-                await asyncio.sleep(RETRY_S)
-            except Exception:
-                report_failure(log, "standby replication failed and will be retried")
-                await asyncio.sleep(PASSING_S)
 
-    async def _record_problem(self, state: FollowState, error: KotobaError) -> None:
+    async def _work(self, state: FollowState) -> None:
+        states = self._standby_states
+        pulling = self._puller(self._default, states, self._link)
+        mirrors = Mirrors(states, self._others, self._link, self._clock, self._puller)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(mirrors.run())
+            await repeat(
+                lambda: states.applied().state == state,
+                lambda: self._step(states.applied(), pulling, mirrors),
+                partial(self._record_problem, state),
+            )
+
+    async def _record_problem(self, state: FollowState, problem: str) -> None:
         standby_state = self._standby_states.applied()
-        if standby_state.state == state and standby_state.problem != error.detail:
-            log.warning("%s, and held up: %s", state, error)
-            with suppress(KotobaError):
-                await self._standby_states.note(
-                    standby_state, replace(standby_state, problem=error.detail)
-                )
-        await asyncio.sleep(REST_S)
+        if standby_state.state == state and standby_state.problem != problem:
+            log.warning("%s, and held up: %s", state, problem)
+            await self._standby_states.note(standby_state, replace(standby_state, problem=problem))
 
-    async def _step(self, standby_state: StandbyState, pulling: WindowPuller) -> None:
+    async def _step(
+        self, standby_state: StandbyState, pulling: WindowPuller, mirrors: Mirrors
+    ) -> None:
         match standby_state.state:
             case "copying":
                 await self._copying.step(standby_state)
             case "following":
                 await pulling.step(standby_state)
             case "switching":
-                await self._switch(standby_state, pulling)
+                await self._switch(standby_state, pulling, mirrors)
             case "promoted":
                 await self._fence(standby_state)
             case _:
-                empties = standby_state.state == "emptying"
-                await self._partitions.enter(
-                    self._meta.mode(), standby_state.applied, empties=empties
-                )
-                await self._standby_states.go_on(standby_state, _entered)
+                await self._enter(standby_state)
 
-    async def _switch(self, standby_state: StandbyState, pulling: WindowPuller) -> None:
+    async def _enter(self, standby_state: StandbyState) -> None:
+        """Move the partitions of all databases to their new modes. None waits for another."""
+        if standby_state.state == "fencing" and self._others.list():
+            # This fences a database whose restore has ended since.
+            await self._standby_states.note(standby_state, standby_state)
+        default = self._default.standby_partitions.enter(
+            self._meta.mode(), standby_state.applied, empties=standby_state.state == "emptying"
+        )
+        await all_of([default, self._others.enter(standby_state)])
+        await self._standby_states.go_on(standby_state, _entered)
+
+    async def _switch(
+        self, standby_state: StandbyState, pulling: WindowPuller, mirrors: Mirrors
+    ) -> None:
         """Run one step of a planned switchover.
 
         The primary hands over only once this cluster has everything and has pinned the history that
@@ -167,12 +191,9 @@ class StandbyDriver:
         is_ours = theirs.switch == standby_state.switch and not theirs.is_final
         if is_ours and theirs.state in ("fencing", "fenced"):
             has_all = theirs.state == "fenced" and standby_state.applied >= theirs.fenced_at
-            if (
-                await pulling.step(standby_state) and has_all
-            ):  # one more window, for the last indexes and API keys
-                applied = self._standby_states.applied().applied
-                await self._pins.keep(pin_of(standby_state.other), applied, within(ASK_TIMEOUT_S))
-                await self._link.ask(standby_state, "hand_over", switch=standby_state.switch)
+            # One more window brings the last indexes and credentials.
+            if await pulling.step(standby_state) and has_all:
+                await self._request_hand_over(standby_state, mirrors.complete_at(theirs.fenced_at))
         elif is_ours and theirs.state == "handing_over":
             await asyncio.sleep(LOOK_EVERY_S)
         elif is_ours and theirs.state in ("following", "stopped"):
@@ -183,6 +204,16 @@ class StandbyDriver:
             why = theirs.refusal or "it was taken back at the primary"
             await self._standby_states.note(
                 standby_state, replace(standby_state, state="following", refusal=why, problem="")
+            )
+
+    async def _request_hand_over(
+        self, standby_state: StandbyState, mirrors: dict[DatabaseId, DatabaseId] | None
+    ) -> None:
+        if mirrors is not None:
+            applied = self._standby_states.applied().applied
+            await self._pins.keep(pin_of(standby_state.other), applied, within(ASK_TIMEOUT_S))
+            await self._link.ask(
+                standby_state, "hand_over", switch=standby_state.switch, mirrors=mirrors
             )
 
     async def _fence(self, standby_state: StandbyState) -> None:

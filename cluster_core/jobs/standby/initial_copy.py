@@ -17,14 +17,22 @@ from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.errors import BackupDamaged, Conflict, Unavailable
 from cluster_core.jobs.archive.rows import sum_of
 from cluster_core.jobs.archive.segments import decode_page
-from cluster_core.jobs.ingest.job import JOB, IngestJob, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.job import (
+    JOB,
+    IngestJob,
+    decode_job,
+    encode_job,
+    newest_job,
+    sum_bytes,
+)
 from cluster_core.jobs.ingest.partitions import all_of
-from cluster_core.jobs.ingest.segment_loader import SegmentLoader
+from cluster_core.jobs.ingest.planning import begun
+from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.jobs.standby.protocol import PrimaryLink
 from cluster_core.jobs.standby.state import Copy, StandbyState, StandbyStateTable
 from cluster_core.replication.evaluation import Draft, Evaluation
 
-__all__ = ["InitialCopy"]
+__all__ = ["InitialCopy", "begin_copy"]
 
 AT_ONCE: Final = 4
 """Segments copied between two progress checkpoints."""
@@ -32,24 +40,32 @@ AT_ONCE: Final = 4
 WAIT_S: Final = 0.1
 
 
+def begin_copy(address: str, evaluation: Evaluation, draft: Draft) -> None:
+    """Write the ingest job of the database of ``evaluation``."""
+    job = IngestJob(
+        0, initial=f"a copy of {address}", source=address, owns_database=bool(evaluation.database)
+    )
+    job = begun(job, newest_job(evaluation), evaluation, draft)
+    draft.put(evaluation.state_key(JOB), encode_job(job))
+
+
 class InitialCopy:
-    """Copies a snapshot of the primary into this empty cluster."""
+    """Copies a snapshot of one of the primary's databases into its empty counterpart."""
 
     def __init__(
         self,
         meta: MetaGroup,
         standby_states: StandbyStateTable,
         link: PrimaryLink,
-        pages: SegmentLoader,
+        restores: Restores,
         clock: HybridClock,
-        count: int,
     ) -> None:
         self._meta = meta
         self._standby_states = standby_states
         self._link = link
-        self._pages = pages
+        self._pages = restores.pages
         self._clock = clock
-        self._count = count
+        self._count = restores.partitions.partitions.count
         self._tried = Copy()
         """The progress at the last attempt. Only progress renews the pin on the primary."""
 

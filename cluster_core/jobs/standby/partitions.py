@@ -22,7 +22,7 @@ import msgspec
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timestamp, group_of
+from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timestamp
 from cluster_core.common.versions import MANY_INDEXES
 from cluster_core.errors import Conflict, InvalidRequest
 from cluster_core.graph.indexes.definitions import (
@@ -134,10 +134,9 @@ class StandbyPartitions:
     def __init__(
         self, partitions: IngestPartitions, router: Router, engine: Engine, clock: HybridClock
     ) -> None:
-        self.count = partitions.partitions.count
         self.partitions = partitions.partitions
         self.cluster_version = router.cluster_version
-        self._groups = [group_of(partition) for partition in range(self.count)]
+        self._groups = self.partitions.groups
         self._partitions = partitions
         self._router = router
         self._engine = engine

@@ -7,25 +7,26 @@ number: it is fenced once, and then either cancels or hands over, never both.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
 
 from msgspec.structs import replace
 
 from cluster_core.catalog.credential_table import CredentialTable
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import STANDBY_PIN_PREFIX
-from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.common.types import NodeId
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
-from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
-from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.standby.changes import Changes
+from cluster_core.jobs.standby.databases import OtherDatabases
+from cluster_core.jobs.standby.listing import Listing
+from cluster_core.jobs.standby.old_standbys import OldStandbys
 from cluster_core.jobs.standby.protocol import (
     ASK_TIMEOUT_S,
     PrimaryResponse,
@@ -38,7 +39,6 @@ from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import RAW, Method
-from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["Primary", "pin_of"]
 
@@ -49,25 +49,6 @@ _CHANGE: Final = Method("follow.asked", RAW, StandbyState)
 def pin_of(follower: str) -> str:
     """Return the name of the pin that keeps history for a standby cluster."""
     return (STANDBY_PIN_PREFIX + follower)[:64]
-
-
-class _ListedIndexes(NamedTuple):
-    """The ready ``indexes`` of a ``catalog``, for all windows that start at a ``valid`` time."""
-
-    catalog: Sequence[IndexDefinition]
-    valid: range
-    indexes: list[IndexDefinition]
-    digest: bytes
-
-
-def _list_indexes(catalog: Sequence[IndexDefinition], at: Timestamp) -> _ListedIndexes:
-    ready = [one for one in catalog if one.state is IndexState.READY]
-    indexes = [one for one in ready if one.since <= at]
-    valid = range(
-        max((one.since for one in indexes), default=0),
-        min((one.since for one in ready if one.since > at), default=TIMESTAMP_MAX),
-    )
-    return _ListedIndexes(catalog, valid, indexes, digest_of(encode(indexes)))
 
 
 class Primary:
@@ -84,9 +65,9 @@ class Primary:
         clock: HybridClock,
         *,
         cluster_id: str,
-        partition_count: int,
+        others: OtherDatabases,
         backups: Backups,
-        indexes: IndexTable,
+        old_standbys: OldStandbys,
         credentials: CredentialTable,
         restart_fence: RestartFence,
         address: str,
@@ -97,10 +78,10 @@ class Primary:
         self._closed = closed
         self._clock = clock
         self._cluster_id = cluster_id
-        self._count = partition_count
+        self._others = others
         self._backups = backups
-        self._indexes = indexes
-        self._listed = _list_indexes((), 0)
+        self._old_standbys = old_standbys
+        self._listing = Listing(others, closed, clock)
         self._credentials = credentials
         self._restart_fence = restart_fence
         self._address = address
@@ -114,6 +95,8 @@ class Primary:
         self._require_meant(asked)
         if asked.what != "give_way":
             self._restart_fence.hear(pin_of(asked.follower))
+        if asked.what not in ("give_way", "end"):
+            await self._old_standbys.admit(asked, pin_of(asked.follower), deadline)
         answer = PrimaryResponse(self._cluster_id, 0, self._meta.mode().name)
         match asked.what:
             case "begin":
@@ -122,6 +105,12 @@ class Primary:
                 answer = await self._copy(asked, answer, deadline)
             case "window":
                 answer = await self._window(asked, answer, deadline)
+            case "databases":
+                self._require_source(asked)
+                listed = await self._listing.databases(deadline)
+                # The state is read after the listing has caught up, and in the same turn.
+                fence = StandbyState(fenced_at=self._standby_states.applied().fenced_at)
+                answer = replace(answer, databases=listed, standby_state=fence)
             case "end":
                 with suppress(NotFound):
                     await self._backups.pins.remove(pin_of(asked.follower), deadline)
@@ -140,17 +129,27 @@ class Primary:
                 f"this is the cluster {self._cluster_id}, not {asked.source}; a restored or "
                 "recovered cluster has a new id, and only an empty cluster can follow it"
             )
-        if asked.partition_count != self._count:
+        count = self._others.catalog.default.partitions.count
+        if not asked.database and asked.partition_count != count:
             raise InvalidRequest(
-                f"the primary has {self._count} partitions and the standby "
-                f"{asked.partition_count}: create the standby with --partition-count {self._count}"
+                f"the primary has {count} partitions and the standby "
+                f"{asked.partition_count}: create the standby with --partition-count {count}"
             )
 
-    def _require_followable(self, asked: StandbyRequest) -> None:
+    def _require_followable(self, asked: StandbyRequest) -> DatabaseInfo:
+        """Return the database of a request for data."""
+        info = self._others.catalog.by_id(asked.database)
+        if info is None or info.partitions.count != asked.partition_count:
+            raise Unavailable("this server does not know the database")
+        if self._meta.for_database(info.id).mode().name == "restoring":
+            whole = "database" if info.id else "cluster"
+            raise Unavailable(f"this {whole} is being restored or copied, and cannot be followed")
+        self._require_source(asked)
+        return info
+
+    def _require_source(self, asked: StandbyRequest) -> None:
         mode, standby_state = self._meta.mode().name, self._standby_states.applied()
         is_tied = standby_state.other == asked.follower
-        if mode == "restoring":
-            raise Unavailable("this cluster is being restored or copied, and cannot be followed")
         if mode == "following":
             whom = "the requesting cluster" if is_tied else f"the cluster {standby_state.other}"
             raise InvalidRequest(f"this cluster follows {whom}, and cannot be followed itself")
@@ -168,19 +167,29 @@ class Primary:
     async def _begin(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
     ) -> PrimaryResponse:
-        """Pin history, so that all partitions keep it from the response's timestamp on."""
-        self._require_followable(asked)
-        await self._backups.pins.keep(pin_of(asked.follower), None, deadline)
-        return await self._with_credentials(answer, deadline)
+        """Pin history, so that all partitions keep it from the response's timestamp on.
+
+        The pin is older than the copy of any other database, and covers that too.
+        """
+        if self._require_followable(asked).id:
+            return answer
+        pin = pin_of(asked.follower)
+        await self._backups.pins.keep(pin, None, deadline)
+        await self._others.catalog.catch_up(deadline)
+        await self._old_standbys.admit(asked, pin, deadline)  # creations see the pin only now
+        return await self._with_catalog(answer, deadline)
 
     async def _copy(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
     ) -> PrimaryResponse:
         self._require_followable(asked)
         partition, cursor = asked.place
-        page = await self._backups.page(partition, None, asked.upto, cursor, deadline)
+        page = await self._backups.page(
+            partition, None, asked.upto, cursor, deadline, database=asked.database
+        )
         if asked.renews:
-            await self._backups.pins.keep(pin_of(asked.follower), asked.upto, deadline)
+            needed = min(asked.needed or asked.upto, asked.upto)
+            await self._backups.pins.keep(pin_of(asked.follower), needed, deadline)
         place = None if page.cursor is None else (partition, page.cursor)
         return replace(answer, upto=asked.upto, pages=[page.packed], place=place)
 
@@ -191,26 +200,30 @@ class Primary:
 
         Indexes are looked up after its end is closed, so it cannot violate a listed unique index.
         """
-        self._require_followable(asked)
-        closed = self._closed.among(range(1, self._count + 1))
+        info = self._require_followable(asked)
+        closed = self._closed.among(info.partitions.groups)
         upto = asked.upto or max(asked.after, min(closed, asked.after + asked.span))
         if upto > asked.after:
             span = Span(self._cluster_id, asked.after, upto)
-            pages, place = await self._changes.pages(span, asked.place, deadline)
+            pages, place = await self._changes.pages(info, span, asked.place, deadline)
             answer = replace(answer, pages=pages, place=place)
         if asked.renews and asked.after <= closed:
-            await self._backups.pins.advance(pin_of(asked.follower), asked.after, deadline)
-        catalog = await self._indexes.newest(deadline)
-        listed = self._listed
-        if listed.catalog is not catalog or asked.after not in listed.valid:
-            listed = self._listed = _list_indexes(catalog, asked.after)
+            needed = min(asked.needed or asked.after, asked.after)
+            await self._backups.pins.advance(pin_of(asked.follower), needed, deadline)
+        catalog = await self._others.open(info).indexes.newest(deadline)
+        listed = self._listing.indexes(info.id, catalog, asked.after)
         indexes = [] if listed.digest == asked.indexes_digest else listed.indexes
         answer = replace(answer, upto=upto, indexes=indexes, indexes_digest=listed.digest)
-        return await self._with_credentials(answer, deadline)
+        return answer if info.id else await self._with_catalog(answer, deadline)
 
-    async def _with_credentials(self, answer: PrimaryResponse, deadline: float) -> PrimaryResponse:
+    async def _with_catalog(self, answer: PrimaryResponse, deadline: float) -> PrimaryResponse:
         credentials = await self._credentials.read(deadline)
-        return replace(answer, api_keys=list(credentials.keys), accounts=credentials.accounts)
+        return replace(
+            answer,
+            api_keys=list(credentials.keys),
+            accounts=credentials.accounts,
+            has_databases=bool(self._others.list()),
+        )
 
     # At the leader of the meta group.
 
@@ -222,8 +235,12 @@ class Primary:
         ) -> StandbyState:
             if asked.what == "hand_over":
                 return self._handed_over(asked, standby_state, evaluation, draft)
-            change = _fenced if asked.what == "fence" else _given_way
-            return change(asked, standby_state, evaluation, draft)
+            if asked.what == "fence":
+                self._old_standbys.require_fit(asked)
+                return _fenced(asked, standby_state, evaluation, draft, self._others.obstacle)
+            if evaluation.mode.name == "restoring" and self._others.list():
+                raise Unavailable("the old cluster is being restored, and cannot be fenced yet")
+            return _given_way(asked, standby_state, evaluation, draft)
 
         return await self._standby_states.change(changed)
 
@@ -242,14 +259,22 @@ class Primary:
             return standby_state
         if standby_state.is_final:
             return standby_state
+        if asked.mirrors.keys() != self._others.list().keys():
+            raise Unavailable("the standby does not have the same databases yet")
         draft.enter(evaluation.mode.following(self._address))
         self._credentials.mark_all_borrowed(draft, evaluation)
         self._backups.pins.write(draft, evaluation, pin_of(asked.follower), None)
-        return replace(standby_state, state="handing_over", address=self._address)
+        standby_state = replace(standby_state, state="handing_over", address=self._address)
+        self._others.hand_over(standby_state, asked.mirrors, evaluation, draft)
+        return standby_state
 
 
 def _fenced(
-    asked: StandbyRequest, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+    asked: StandbyRequest,
+    standby_state: StandbyState,
+    evaluation: Evaluation,
+    draft: Draft,
+    obstacle: Callable[[Evaluation], str],
 ) -> StandbyState:
     """Fence for a planned switchover. A refusal is recorded too, so that it cannot start later."""
     if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
@@ -259,8 +284,8 @@ def _fenced(
     if standby_state.state != "open":
         raise Unavailable(f"the source is still {standby_state.state}")
     new = StandbyState(other=asked.follower, switch=asked.switch)
-    if any(one.state is IndexState.BUILDING for one in evaluation.definitions.values()):
-        return replace(new, refusal="an index was not ready at the primary; switch when it is")
+    if refusal := obstacle(evaluation):
+        return replace(new, refusal=refusal)
     draft.enter(evaluation.mode.next("fenced"))
     return replace(new, state="fencing")
 

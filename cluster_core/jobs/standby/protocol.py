@@ -7,6 +7,10 @@ may now lead to another cluster or back to the sender. Requests may be repeated 
 from __future__ import annotations
 
 import asyncio
+import math
+from collections.abc import Callable
+from contextlib import nullcontext
+from copy import copy
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -21,8 +25,11 @@ from cluster_core.catalog.credentials import (
     Credentials,
     id_of,
 )
+from cluster_core.catalog.database_table import DatabaseId
+from cluster_core.catalog.databases import DATABASES_MAX, PARTITIONS_MAX
 from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.common.deadlines import within
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import OtherCluster
 from cluster_core.common.types import Timestamp
 from cluster_core.common.wire import UNREADABLE
@@ -35,6 +42,7 @@ from cluster_core.replication.mode import ModeName
 
 __all__ = [
     "ASK_TIMEOUT_S",
+    "ListedDatabase",
     "Place",
     "PrimaryLink",
     "PrimaryResponse",
@@ -46,11 +54,14 @@ __all__ = [
 ASK_TIMEOUT_S: Final = 10.0
 RENEW_EVERY_S: Final = 30.0
 
+REQUESTS_MAX: Final = 16
+"""The most concurrent requests for the databases other than ``neo4j``."""
+
 _TEXT_MAX: Final = 1 << 10
 """The length limit of a message or name."""
 
 _Time = Annotated[int, Meta(ge=0, lt=1 << 62)]
-_What = Literal["begin", "copy", "window", "fence", "hand_over", "give_way", "end"]
+_What = Literal["begin", "copy", "window", "databases", "fence", "hand_over", "give_way", "end"]
 
 Place = tuple[Annotated[int, Meta(ge=0, lt=1 << 16)], bytes]
 """A partition, and a cursor in it."""
@@ -62,6 +73,7 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     - ``begin``: pin history for the standby.
     - ``copy``: return a segment of the snapshot at ``upto``.
     - ``window``: return the changes from ``after`` to ``upto``, or for at most ``span``.
+    - ``databases``: list the databases other than ``neo4j``.
     - ``fence``: refuse writes until the switchover ``switch`` ends.
     - ``hand_over``: become a standby of the sender.
     - ``give_way``: the sender was promoted without the primary.
@@ -78,10 +90,33 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     span: _Time = 0
     place: Place = (0, b"")
     renews: bool = False
-    """If true, the pin moves to ``after`` and its lease is renewed."""
+    """If true, the pin moves to ``needed`` and its lease is renewed."""
     switch: _Time = 0
     indexes_digest: bytes = b""
     """The digest of the indexes that the standby already has, from an earlier response."""
+    cluster_version: int = 0
+    """The standby's, or 0 from a release that does not send it."""
+    database: DatabaseId = 0
+    """The primary's id of the database that has ``partition_count`` and ``place``."""
+    needed: _Time = 0
+    """With ``renews``, the time from which any database needs history."""
+    mirrors: Annotated[dict[DatabaseId, DatabaseId], Meta(max_length=DATABASES_MAX)] = {}
+    """For ``hand_over``, the standby's id of each of the primary's other databases."""
+
+
+class ListedDatabase(msgspec.Struct, array_like=True, frozen=True, kw_only=True):
+    """A database of the primary (``listing.py``)."""
+
+    id: Annotated[int, Meta(ge=1, lt=1 << 32)]
+    name: Annotated[str, Meta(max_length=63)]
+    partition_count: Annotated[int, Meta(ge=1, le=PARTITIONS_MAX)]
+    is_restoring: bool
+    begins: _Time
+    """The time at which it opened after a restore."""
+    closed: _Time
+    quiet_since: _Time
+    """Nothing was written between this time and ``closed``."""
+    indexes_digest: Annotated[bytes, Meta(max_length=32)]
 
 
 class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
@@ -100,6 +135,8 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     indexes_digest: Annotated[bytes, Meta(max_length=32)] = b""
     """If it equals the request's, ``indexes`` is left out. An older primary sends no digest."""
     accounts: Accounts = NO_ACCOUNTS
+    has_databases: bool = False
+    databases: Annotated[list[ListedDatabase], Meta(max_length=DATABASES_MAX)] = []
 
     @property
     def credentials(self) -> Credentials:
@@ -161,15 +198,36 @@ def decode_asked(body: bytes) -> StandbyRequest:
 
 
 class PrimaryLink:
-    """The standby's client for the primary."""
+    """The standby's client for the primary, on behalf of one database.
 
-    def __init__(self, other: OtherCluster, cluster_id: str, partition_count: int) -> None:
+    ``needed()`` returns the time from which any database needs history.
+    """
+
+    def __init__(
+        self,
+        other: OtherCluster,
+        cluster_id: str,
+        partitions: Partitions,
+        *,
+        cluster_version: Callable[[], int],
+        needed: Callable[[], Timestamp],
+    ) -> None:
         self._other = other
         self._cluster_id = cluster_id
-        self._partition_count = partition_count
+        self._partitions = partitions
+        self._cluster_version = cluster_version
+        self._needed = needed
+        self._slots = asyncio.Semaphore(REQUESTS_MAX)
         self._answered = ""
         """The address that responded last."""
         self._renew_at = 0.0
+
+    def for_database(self, partitions: Partitions, *, renews: bool) -> PrimaryLink:
+        """Return the link of another database. Only a long copy needs to renew the pin."""
+        link = copy(self)
+        link._partitions = partitions
+        link._renew_at = within(RENEW_EVERY_S) if renews else math.inf
+        return link
 
     def is_renewal_due(self) -> bool:
         """Return True only periodically: moving a pin costs the primary an entry in every log."""
@@ -194,11 +252,20 @@ class PrimaryLink:
         self,
         standby_state: StandbyState,
         what: _What,
-        **more: Timestamp | Place | bool | bytes,
+        **more: Timestamp | Place | bool | bytes | dict[DatabaseId, DatabaseId],
     ) -> PrimaryResponse:
         """Try each address in turn. If all fail, prefer an error other than NotFound."""
-        asked = msgspec.structs.replace(self._asked(what, standby_state.other), **more)
-        first = (self._answered, standby_state.address)
+        asked = msgspec.structs.replace(
+            self._asked(what, standby_state.other),
+            database=standby_state.source,
+            needed=self._needed() if more.get("renews") else 0,
+            **more,
+        )
+        async with self._slots if asked.database else nullcontext():
+            return await self._ask_any(asked, standby_state.address)
+
+    async def _ask_any(self, asked: StandbyRequest, preferred: str) -> PrimaryResponse:
+        first = (self._answered, preferred)
         errors: list[KotobaError] = []
         for address in sorted(self._other.addresses, key=lambda one: [one != it for it in first]):
             try:
@@ -214,7 +281,13 @@ class PrimaryLink:
         raise min(errors, key=lambda error: isinstance(error, NotFound), default=none)
 
     def _asked(self, what: _What, source: str) -> StandbyRequest:
-        return StandbyRequest(what, self._cluster_id, self._partition_count, source)
+        return StandbyRequest(
+            what,
+            self._cluster_id,
+            self._partitions.count,
+            source,
+            cluster_version=self._cluster_version(),
+        )
 
     async def _ask_at(self, address: str, asked: StandbyRequest) -> PrimaryResponse:
         """Raises NotFound if another cluster is at the address, and Unavailable for other

@@ -28,7 +28,7 @@ from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.jobs.standby.windows import Loads, Window
 from cluster_core.replication.evaluation import Draft, Evaluation
 
-__all__ = ["WindowPuller"]
+__all__ = ["EVERY_S", "WindowPuller"]
 
 EVERY_S: Final = 0.25
 """The interval between windows once caught up. Each window costs an entry in most logs."""
@@ -44,7 +44,7 @@ HELD_BYTES_MAX: Final = 4 << 20
 
 
 class WindowPuller:
-    """Pulls windows during one meta leadership and one standby state."""
+    """Pulls a database's windows during one meta leadership and one standby state."""
 
     def __init__(
         self,
@@ -68,6 +68,10 @@ class WindowPuller:
         """The digest of the primary's indexes, once they are all ready here."""
         self._knows_indexes = False
         """True if the state's log indexes cover all writes. An index backfill resets this."""
+
+    def has_indexes(self, digest: bytes) -> bool:
+        """True if these indexes of the primary are ready here, and readers wait for them."""
+        return self._knows_indexes and self._matched == digest
 
     async def step(self, standby_state: StandbyState) -> bool:
         """Pull and confirm one window. Returns False if index definitions had to change first."""
@@ -150,18 +154,21 @@ class WindowPuller:
         indexes: dict[GroupId, int],
         answer: PrimaryResponse,
     ) -> None:
-        known = dict(enumerate(standby_state.indexes, start=1)) | indexes
+        known = dict(zip(self._partitions.partitions.groups, standby_state.indexes, strict=False))
+        known |= indexes
 
         def confirmed(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
-            self._credentials.borrow(draft, evaluation, answer.credentials)
+            if not self._meta.database:
+                self._credentials.borrow(draft, evaluation, answer.credentials)
             return replace(
                 standby_state,
                 applied=window.upto,
                 indexes=tuple(known[group] for group in sorted(known)),
                 window=0,
                 seen=answer.now,
+                has_databases=answer.has_databases,
                 problem="",
             )
 

@@ -15,26 +15,33 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.database_table import DatabaseInfo
+from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine, OtherCluster
-from cluster_core.common.status import STANDBY_PIN_PREFIX, FollowState, FollowStatus
+from cluster_core.common.status import (
+    STANDBY_PIN_PREFIX,
+    DatabaseFollowStatus,
+    FollowState,
+    FollowStatus,
+)
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound
+from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound, ReadOnly
 from cluster_core.jobs.backup.backups import Backups
-from cluster_core.jobs.ingest.job import JOB, IngestJob, encode_job, newest_job
-from cluster_core.jobs.ingest.planning import begun
-from cluster_core.jobs.ingest.restores import Restores, given_up
+from cluster_core.jobs.ingest.job import JOB, encode_job, newest_job
+from cluster_core.jobs.ingest.restores import given_up
 from cluster_core.jobs.standby.changes import Changes
+from cluster_core.jobs.standby.databases import ClusterStateTable, OpenDatabase, OtherDatabases
 from cluster_core.jobs.standby.driver import StandbyDriver
-from cluster_core.jobs.standby.initial_copy import InitialCopy
-from cluster_core.jobs.standby.partitions import StandbyPartitions
+from cluster_core.jobs.standby.initial_copy import begin_copy
+from cluster_core.jobs.standby.mirrors import needed_since
+from cluster_core.jobs.standby.old_standbys import OldStandbys
 from cluster_core.jobs.standby.primary import Primary, pin_of
 from cluster_core.jobs.standby.protocol import PrimaryLink
 from cluster_core.jobs.standby.restart_fence import RestartFence
-from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
+from cluster_core.jobs.standby.state import StandbyState, state_in
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import Codec, Method
@@ -46,6 +53,8 @@ __all__ = ["Standby", "Wish"]
 FAREWELL_S: Final = 2.0
 """The timeout for asking the primary to drop its pin. Otherwise the pin's lease expires."""
 
+_REPLICATING: Final = ("copying", "following", "switching")
+
 Wish = Literal["show", "switch", "promote", "stop", "empty"]
 
 
@@ -54,6 +63,7 @@ class _Begin(msgspec.Struct, array_like=True, frozen=True):
     address: str
     api_keys: list[ApiKey]
     accounts: Accounts = NO_ACCOUNTS
+    has_databases: bool = False
 
 
 _BEGIN: Final = Method("follow.begin", _Begin, StandbyState)
@@ -75,40 +85,39 @@ class Standby:
         config: ClusterConfig,
         other: OtherCluster,
         backups: Backups,
-        restores: Restores,
-        indexes: IndexTable,
+        catalog: Databases,
+        open_database: Callable[[DatabaseInfo], OpenDatabase],
         credentials: CredentialTable,
         size: Callable[[], int],
         on_change: Callable[[FollowState], None],
     ) -> None:
-        count = initial_cluster.partition_count
-        self.standby_states = StandbyStateTable(meta)
+        self._others = others = OtherDatabases(meta, catalog, open_database)
+        self.standby_states = ClusterStateTable(meta, others)
         self._meta = meta
         self._clock = clock
         self._pins = backups.pins
-        self._restores = restores
+        self._restores = open_database(catalog.default).restores
         self._credentials = credentials
-        self._link = PrimaryLink(other, initial_cluster.cluster_id, count)
+        self._link = PrimaryLink(
+            other,
+            initial_cluster.cluster_id,
+            catalog.default.partitions,
+            cluster_version=router.cluster_version,
+            needed=self._needed_since,
+        )
         self.restart_fence = RestartFence(
             meta, self.standby_states, backups.pins, router.host, size
         )
         self.source = Primary(
             meta,
             self.standby_states,
-            Changes(
-                router.host,
-                closed,
-                engine,
-                backups,
-                partition_count=count,
-                page_rows=config.backup.page_rows,
-            ),
+            Changes(router.host, closed, engine, backups, page_rows=config.backup.page_rows),
             closed,
             clock,
             cluster_id=initial_cluster.cluster_id,
-            partition_count=count,
+            others=others,
             backups=backups,
-            indexes=indexes,
+            old_standbys=OldStandbys(meta, catalog, backups.pins, router.cluster_version),
             credentials=credentials,
             restart_fence=self.restart_fence,
             address=next(iter(other.addresses), ""),
@@ -117,8 +126,7 @@ class Standby:
             meta,
             self.standby_states,
             self._link,
-            StandbyPartitions(restores.partitions, router, engine, clock),
-            InitialCopy(meta, self.standby_states, self._link, restores.pages, clock, count),
+            others,
             closed=closed,
             pins=backups.pins,
             credentials=credentials,
@@ -126,6 +134,7 @@ class Standby:
             limits=config.limits,
             on_change=on_change,
         )
+        catalog.creation_guards.append(_require_primary)
         meta.serve(_BEGIN, self._serve_begin)
         meta.serve(_WISH, self._serve_wish)
 
@@ -136,13 +145,29 @@ class Standby:
             return self._status(standby_state)
         _require_free(standby_state)
         await self._require_empty()
+        self._require_no_others()
         answer = await self._link.greet(address)
         if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
             raise InvalidRequest(
                 "the clocks of the primary are ahead of those here: synchronize them"
             )
-        begin = _Begin(answer.cluster, address, answer.api_keys, answer.accounts)
+        begin = _Begin(
+            answer.cluster, address, answer.api_keys, answer.accounts, answer.has_databases
+        )
         return self._status(await self._meta.ask(_BEGIN, begin, deadline()))
+
+    def _needed_since(self) -> Timestamp:
+        states = [(0, self.standby_states.applied())]
+        states += [(info.id, state) for info, state in self._others.states()]
+        times = (needed_since(self._meta.for_database(key), state) for key, state in states)
+        return min(filter(None, times), default=0)
+
+    def _require_no_others(self) -> None:
+        if self._others.list():
+            raise AlreadyExists(
+                "this cluster has databases other than neo4j, and only an empty one can follow: "
+                "drop them, or create a new cluster"
+            )
 
     async def _require_empty(self) -> None:
         try:
@@ -172,31 +197,39 @@ class Standby:
         return await self._meta.ask(_WISH, wish, deadline)
 
     def known(self) -> FollowStatus | None:
-        """Return the locally applied status, which may be stale."""
+        """Return the locally applied status, which may be stale. It names no database."""
         standby_state = self.standby_states.applied()
-        return self._status(standby_state) if standby_state.other else None
+        return self._status(standby_state, with_names=False) if standby_state.other else None
 
-    def _status(self, standby_state: StandbyState) -> FollowStatus:
-        """Report ``following`` only once reads, switchover and promotion are possible."""
-        state = (
-            "copying"
-            if standby_state.state == "following" and not standby_state.is_whole
-            else standby_state.state
-        )
+    def _status(self, standby_state: StandbyState, *, with_names: bool = True) -> FollowStatus:
+        """Report the cluster as only as far as its slowest database."""
+        state = _shown(standby_state)
+        others = [(info, own) for info, own in self._others.states() if own.other]
+        applied = min([standby_state.applied, *(own.applied for _, own in others if own.applied)])
+        problems = [standby_state.databases_problem] if state in _REPLICATING else []
+        problems += [f"`{info.name}`: {own.problem}" for info, own in others if own.problem]
+        problem = next(filter(None, problems), "")
+        if problem and not with_names:
+            problem = "a database is held up; kotoba standby status has the cause"
         is_behind = state in ("following", "switching", "stopped")
         now = self._clock.beyond(margin=0, lead=0)
         return FollowStatus(
             state=state,
             cluster=standby_state.other or None,
             source=standby_state.address or None,
-            applied=_text(standby_state.applied),
-            lag_ms=max(0, wall_of(now) - wall_of(standby_state.applied)) if is_behind else None,
+            applied=_text(applied),
+            lag_ms=max(0, wall_of(now) - wall_of(applied)) if is_behind else None,
             source_seen=_text(standby_state.seen),
-            rows_copied=standby_state.copy.rows,
+            rows_copied=standby_state.copy.rows + sum(own.copy.rows for _, own in others),
             fenced_at=_text(standby_state.fenced_at),
             unplanned=standby_state.is_final,
             switch_refused=standby_state.refusal or None,
-            problem=standby_state.problem or None,
+            problem=standby_state.problem or problem or None,
+            databases=[
+                DatabaseFollowStatus(name=info.name, state=_shown(own), applied=_text(own.applied))
+                for info, own in [(self._others.catalog.default, standby_state), *others]
+                if with_names
+            ],
         )
 
     # At the leader of the meta group.
@@ -212,19 +245,28 @@ class Standby:
             ):
                 return standby_state
             _require_free(standby_state)
-            job = IngestJob(0, initial=f"a copy of {request.address}", source=request.address)
-            job = begun(job, newest_job(evaluation), evaluation, draft)
-            draft.put(evaluation.state_key(JOB), encode_job(job))
+            self._require_no_others()
+            begin_copy(request.address, evaluation, draft)
             credentials = Credentials(tuple(request.api_keys), request.accounts)
             self._credentials.borrow(draft, evaluation, credentials)
-            return StandbyState("copying", request.other, request.address)
+            return StandbyState(
+                "copying", request.other, request.address, awaits_databases=request.has_databases
+            )
 
         return await self.standby_states.change(changed)
+
+    def _require_whole_mirrors(self) -> None:
+        """The primary would stay fenced for as long as a copy takes."""
+        for info, state in self._others.states():
+            if not state.is_whole:
+                raise InvalidRequest(f"the database `{info.name}` is still being copied")
 
     async def _serve_wish(self, peer: NodeId, wish: Wish) -> StandbyState:
         wished = _WISHES[wish]
 
         def changed(before: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
+            if (wish, before.state) == ("switch", "following") and before.is_whole:
+                self._require_whole_mirrors()
             standby_state = wished(before, evaluation, draft)
             if standby_state.state == "emptying":  # no history is left to keep for a standby
                 self._pins.write(draft, evaluation, pin_of(standby_state.other), None)
@@ -235,6 +277,21 @@ class Standby:
 
 def _text(timestamp: Timestamp) -> str | None:
     return format_timestamp(timestamp) if timestamp else None
+
+
+def _shown(standby_state: StandbyState) -> FollowState:
+    """Report ``following`` only once reads, switchover and promotion are possible."""
+    is_early = standby_state.state == "following" and not standby_state.is_whole
+    return "copying" if is_early else standby_state.state
+
+
+def _require_primary(evaluation: Evaluation) -> None:
+    """Refuse the creation of a database, also by a restore, unless this cluster takes writes."""
+    state = state_in(evaluation).state
+    if state not in ("open", "opening", "promoting", "promoted"):
+        if evaluation.mode.name in ("following", "fenced"):
+            raise evaluation.mode.refusal()
+        raise ReadOnly(f"this standby cluster is {state}, and has only its primary's databases")
 
 
 def _require_free(standby_state: StandbyState) -> None:

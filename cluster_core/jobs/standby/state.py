@@ -10,7 +10,8 @@
     either       emptying ─▶ open
 
 The entry that changes the state also sets the meta group's mode. The meta leader then moves the
-partitions to that mode (``driver.py``).
+partitions to that mode (``driver.py``). This is also the state of ``neo4j``; the other databases
+have one each (``databases.py``).
 """
 
 from __future__ import annotations
@@ -20,18 +21,17 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.status import FollowState
-from cluster_core.common.types import META_GROUP, Digest, Timestamp
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import confirm
-from cluster_core.storage import keys
 
-__all__ = ["Change", "Copy", "StandbyState", "StandbyStateTable"]
+__all__ = ["Change", "Copy", "StandbyState", "StandbyStateTable", "state_in", "write_state"]
 
 _STANDBY_STATE: Final = b"tie"
-_STANDBY_STATE_KEY: Final = keys.state(META_GROUP, _STANDBY_STATE)
 
 
 class Copy(msgspec.Struct, array_like=True, frozen=True):
@@ -68,6 +68,14 @@ class StandbyState(msgspec.Struct, array_like=True, frozen=True):
     refusal: str = ""
     """The reason why the last switchover failed."""
     problem: str = ""
+    source: DatabaseId = 0
+    """The id that this database has at the primary."""
+    has_databases: bool = False
+    """True if the primary had databases other than ``neo4j`` at the last window."""
+    awaits_databases: bool = False
+    """True until each database that the primary had at the start has been copied."""
+    databases_problem: str = ""
+    """The problem that keeps the primary's databases from being listed, created or dropped here."""
 
     @property
     def is_whole(self) -> bool:
@@ -76,7 +84,7 @@ class StandbyState(msgspec.Struct, array_like=True, frozen=True):
         After the initial copy, that takes the indexes and a first window. A former primary already
         has everything.
         """
-        return bool(self.indexes or self.fenced_at)
+        return bool(self.indexes or self.fenced_at) and not self.awaits_databases
 
 
 Change = Callable[[StandbyState, Evaluation, Draft], StandbyState]
@@ -89,26 +97,26 @@ _decode: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 
 class StandbyStateTable:
-    """Reads and updates the standby state in the meta group."""
+    """Reads and updates the standby state of the database of ``meta``."""
 
     def __init__(self, meta: MetaGroup) -> None:
         self._meta = meta
         self._seen = (-1, StandbyState())
+        self._value: bytes | None = None
 
     def applied(self) -> StandbyState:
         """Return the locally applied state, which is committed but may be stale."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._seen[0]:
-            self._seen = replica.applied, _standby_state_in(replica.state(_STANDBY_STATE))
+            before, self._value = self._value, self._meta.state(_STANDBY_STATE)
+            state = self._seen[1] if self._value == before else _standby_state_in(self._value)
+            self._seen = replica.applied, state
         return self._seen[1]
 
     async def change(self, change: Change) -> StandbyState:
         """Commit ``change`` on the leader. If it changes nothing, confirm leadership instead."""
         replica, evaluation = self._meta.leading()
-        before, draft = (
-            _standby_state_in(evaluation.plain(_STANDBY_STATE_KEY)),
-            self._meta.draft(replica),
-        )
+        before, draft = state_in(evaluation), self._meta.draft(replica)
         try:
             standby_state = change(before, evaluation, draft)
         except KotobaError:
@@ -117,7 +125,7 @@ class StandbyStateTable:
         if standby_state == before and not draft:
             await confirm(replica)
         else:
-            draft.put(_STANDBY_STATE_KEY, _encode(standby_state))
+            write_state(evaluation, draft, standby_state)
             await self._meta.propose(replica, draft)
         return standby_state
 
@@ -135,6 +143,15 @@ class StandbyStateTable:
 
     async def note(self, seen: StandbyState, then: StandbyState) -> StandbyState:
         return await self.go_on(seen, lambda *_: then)
+
+
+def state_in(evaluation: Evaluation) -> StandbyState:
+    """Return the state of the database of ``evaluation``, including changes in flight."""
+    return _standby_state_in(evaluation.plain(evaluation.state_key(_STANDBY_STATE)))
+
+
+def write_state(evaluation: Evaluation, draft: Draft, standby_state: StandbyState) -> None:
+    draft.put(evaluation.state_key(_STANDBY_STATE), _encode(standby_state))
 
 
 def _standby_state_in(value: bytes | None) -> StandbyState:

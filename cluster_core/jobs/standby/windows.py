@@ -13,7 +13,7 @@ import msgspec
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.types import Digest, GroupId, Timestamp, group_of, id_of
+from cluster_core.common.types import Digest, GroupId, Timestamp, id_of
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.evaluation.parts import Change, OperationName, encode_change
 from cluster_core.graph.indexes.derived import Pair, entries_of
@@ -83,7 +83,7 @@ class Loads:
         self._require_within(request.written)
         if request.partition >= self._partitions.count:
             raise BackupDamaged("a page has an Idempotency-Key for an unknown partition")
-        group = group_of(request.partition)
+        group = self._partitions.groups[request.partition]
         self.add_pair((idempotency_record_key(group, request.name), request.entry))
         self.add_pair((keys.asked(group, request.written, request.name), b""))
 

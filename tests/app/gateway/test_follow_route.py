@@ -44,6 +44,6 @@ async def test_standby_polls_are_size_limited_and_do_not_flood_the_audit_log(
             answer = await client.post(FOLLOWERS_PATH, content=b"?", headers=headers)
             assert answer.content == b"an answer"
     assert [record.name for record in caplog.records].count(AUDIT_LOG) == 1
-    large = await client.post(FOLLOWERS_PATH, content=bytes(2_000), headers=headers)
+    large = await client.post(FOLLOWERS_PATH, content=bytes(20_000), headers=headers)
     assert large.status_code == 413
     assert (await client.post(FOLLOWERS_PATH, json={})).status_code == 415

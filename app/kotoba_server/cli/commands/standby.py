@@ -43,8 +43,12 @@ def show(url: str, *, as_json: bool) -> None:
 def change(url: str, how: str, *, as_json: bool) -> None:
     """Request a state change, and return when the cluster reaches a stable state."""
     method, path = ("DELETE", PATH) if how == "empty" else ("POST", f"{PATH}/{how}")
-    status = _awaited(url, request(url, method, path), lambda now: now["state"] in _STABLE_STATES)
+    begun = request(url, method, path)
+    status = _awaited(url, begun, lambda now: now["state"] in _STABLE_STATES)
     _print(status, as_json=as_json)
+    lost = [one["name"] for one in begun.get("databases", ()) if one["state"] == "emptying"]
+    if lost and how == "promote" and not as_json:
+        console().print(f"dropped, since they were not copied yet: {', '.join(lost)}", markup=False)
     if how == "switch" and status["state"] != "open":
         raise CommandFailed(f"there was no switch: {status['switch_refused'] or status['state']}")
 
@@ -73,7 +77,7 @@ def _print(status: Status, *, as_json: bool) -> None:
     if as_json:
         print_json(status)
         return
-    for line in _status_lines(status):
+    for line in (*_status_lines(status), *_database_lines(status)):
         console().print(line, markup=False)
     if status["problem"]:
         console().print(status["problem"], style="yellow", markup=False)
@@ -98,6 +102,17 @@ def _status_lines(status: Status) -> list[str]:
             return ["open: this cluster takes writes"]
         case state:
             return [state.replace("_", " ")]
+
+
+def _database_lines(status: Status) -> list[str]:
+    """Name the databases that a promotion would lose, and afterwards the time of each."""
+    databases = status.get("databases", ())
+    if len(databases) < 2:
+        return []
+    if status["unplanned"] and status["state"] in ("open", "promoted"):
+        return [f"{one['name']}: up to {one['applied']}" for one in databases]
+    copying = [one["name"] for one in databases[1:] if one["state"] == "copying"]
+    return [f"still being copied: {', '.join(copying)}"] if copying else []
 
 
 def _failover_lines(status: Status) -> list[str]:

@@ -22,6 +22,9 @@ __all__ = ["router"]
 
 BODY_BYTES_MAX: Final = 1 << 10
 
+QUESTION_BYTES_MAX: Final = 16 << 10
+"""A handover has two ids for each database."""
+
 router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["follow"])
 
 _BYTES: Final = {"content": {QUESTION_TYPE: {"schema": {"type": "string", "format": "binary"}}}}
@@ -48,8 +51,8 @@ async def follow(
     request: Annotated[standby.FollowRequest, Body(openapi_examples=standby.EXAMPLES)],
     database: ServedCluster,
 ) -> Response:
-    """This cluster copies the primary and then applies its changes. It must be empty and have the
-    same partition count.
+    """This cluster copies the primary's databases and then applies their changes. It must be empty,
+    and have the same partition count in `neo4j`.
 
     It serves reads once the copy is complete, and refuses writes. The primary's API keys become
     valid here too.
@@ -142,7 +145,7 @@ async def answer_follower(
     """Used only between clusters, for segments and the steps of a switchover."""
     headers, media_type = headers_of(request.scope), QUESTION_TYPE.encode()
     parameters_of(request.scope["query_string"], NoParameters)
-    message = await bodies.read(request.scope, request.receive, headers, BODY_BYTES_MAX)
+    message = await bodies.read(request.scope, request.receive, headers, QUESTION_BYTES_MAX)
     media_type_of(headers, (media_type,))
     reply = await database.answer_follower(message)
     return to_fastapi(HttpResponse(200, [(b"content-type", media_type)], reply))

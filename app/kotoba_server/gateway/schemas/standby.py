@@ -26,6 +26,13 @@ class FollowRequest(RequestModel):
     ]
 
 
+@derived_from(status.DatabaseFollowStatus)
+class FollowedDatabase(ResponseModel):
+    """The replication state of one database."""
+
+    applied: TimestampText | None
+
+
 @derived_from(status.FollowStatus)
 class Follow(ResponseModel):
     """This cluster's replication state: as a standby, a promoted standby or a fenced primary."""
@@ -33,6 +40,7 @@ class Follow(ResponseModel):
     applied: TimestampText | None
     source_seen: TimestampText | None
     fenced_at: TimestampText | None
+    databases: list[FollowedDatabase] = []  # noqa: RUF012 (pydantic copies it)
 
 
 EXAMPLES: Final[dict[str, Any]] = {
