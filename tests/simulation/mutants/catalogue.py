@@ -15,6 +15,7 @@ from tests.simulation.mutants import (
     of_constraints,
     of_damage,
     of_database_backups,
+    of_database_jobs,
     of_databases,
     of_detach,
     of_disaster_recovery,
@@ -92,6 +93,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_restoring.MUTANTS,
     *of_database_backups.MUTANTS,
     *of_standby.MUTANTS,
+    *of_database_jobs.MUTANTS,
     *of_backups.MUTANTS,
 )
 

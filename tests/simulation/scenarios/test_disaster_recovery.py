@@ -12,6 +12,10 @@ from tests.simulation.schedules.disaster_recovery import (
     lose_the_last_segments,
 )
 from tests.simulation.schedules.large_transactions import SEGMENTED
+from tests.simulation.schedules.recovered_databases import (
+    lose_a_majority_of_all_databases,
+    repair_a_store_with_several_databases,
+)
 from tests.simulation.schedules.steps import TWO_PARTITIONS
 
 pytestmark = pytest.mark.simulation
@@ -38,3 +42,16 @@ def test_a_partition_that_lost_segments_applies_none(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_a_partition_that_committed_a_segment_commits_all(seed: int) -> None:
     play(seed, lose_the_last_resolutions, config=SEGMENTED)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(it, marks=pytest.mark.full) for it in range(1, 6))]
+)
+def test_a_recovery_covers_all_databases(seed: int) -> None:
+    play(seed, lose_a_majority_of_all_databases, config=TWO_PARTITIONS)
+
+
+@pytest.mark.slow
+def test_a_repair_needs_a_quorum_in_every_database() -> None:
+    play(0, repair_a_store_with_several_databases, nodes=5, config=TWO_PARTITIONS)
