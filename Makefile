@@ -24,7 +24,7 @@ HASH_SEED ?= 0
 SEEDED := PYTHONHASHSEED=$(HASH_SEED) $(BIN)/python
 PYTEST := $(SEEDED) -m pytest --durations 10
 PARALLEL := -n 2 --dist worksteal
-SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements
+SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --tenant-every 11
 
 # Prerequisites that may be missing; tests/prerequisites.py has their names.
 export WAIVE

@@ -83,12 +83,14 @@ def parser() -> argparse.ArgumentParser:
     add("--turnover", action="store_true", help="members come and go")
     add("--backups", action="store_true", help="backups are made all the while")
     add("--large-statements", action="store_true", help="statements use write sets and segments")
+    add("--tenant-every", type=int, default=0, help="every nth seed uses a second database")
     add("--ids", type=int, default=usual.ids, help="so few, that CIDs meet which begin alike")
     add("--only", default="", help="the kinds of faults wanted, with commas: crash,pause")
     return made
 
 
 def plan_of(options: argparse.Namespace, seed: int) -> Plan:
+    tenant = bool(options.tenant_every) and not seed % options.tenant_every
     return Plan(
         nodes=options.nodes[seed % len(options.nodes)],
         seconds=options.seconds,
@@ -104,8 +106,9 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         impatient=options.impatient,
         ids=options.ids,
         turnover=options.turnover,
-        backups=options.backups,
+        backups=options.backups and not tenant,  # their audit knows only neo4j
         large_statements=options.large_statements,
+        tenant=tenant,
         only=tuple(kind for kind in options.only.split(",") if kind),
     )
 

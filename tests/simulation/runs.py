@@ -22,6 +22,7 @@ from tests.simulation.clients.detach import HUB_LIMITS, DetachClient, Hubs
 from tests.simulation.clients.edge_batches import EdgeBatchClient, EdgeBatchHistory
 from tests.simulation.clients.feed_reader import FeedReader
 from tests.simulation.clients.indexes import IndexClient
+from tests.simulation.clients.neighbour import Neighbour
 from tests.simulation.clients.search import SearchClient, search_clients_of
 from tests.simulation.clients.unique_keys import OwnerModel, UniqueKeyClient
 from tests.simulation.clients.workload import Client, History
@@ -40,6 +41,9 @@ _TRACE_LINES: Final = 60
 
 _IMPATIENT_MS: Final = 20
 """A coordinator timeout so short that recovery races with coordinators that are still working."""
+
+_NEIGHBOUR_PARTITIONS: Final = 3
+"""Not a multiple of the tenant's count, so that a modulus without the offset goes wrong."""
 
 FORGETFUL: Final = replace(
     SIM_CONFIG, replication=replace(SIM_CONFIG.replication, history_retention_ms=3_000)
@@ -68,6 +72,7 @@ class Plan:
     turnover: bool = False
     backups: bool = False
     large_statements: bool = False
+    tenant: bool = False
     only: tuple[str, ...] = ()
 
     def command(self, seed: int) -> str:
@@ -93,6 +98,7 @@ class Plan:
         words += [" --turnover"] if self.turnover else []
         words += [" --backups"] if self.backups else []
         words += [" --large-statements"] if self.large_statements else []
+        words += [" --tenant-every 1"] if self.tenant else []
         only = f" --only {','.join(self.only)}" if self.only else ""
         return f"python -m tests.simulation --first {seed}{''.join(words)}{only}"
 
@@ -150,12 +156,14 @@ def run(
     turnover: bool = False,
     backups: bool = False,
     large_statements: bool = False,
+    tenant: bool = False,
     only: Collection[str] = (),
 ) -> Run:
     """Run ``seed``. Any failure raises an AssertionError whose message starts with the seed.
 
     Every third seed uses a short history retention, and every fifth is ``impatient``. Every seventh
-    starts at the previous cluster version and upgrades, except with ``only`` or ``turnover``.
+    starts at the previous cluster version and upgrades, except with ``only``, ``turnover`` or
+    ``tenant``.
 
     - ``nodes``: the number of servers. Above the replication factor, no server has all partitions.
     - ``only``: the kinds of faults to inject (``chaos.py``).
@@ -165,6 +173,7 @@ def run(
     - ``backups``: take backups throughout the run (``backups.py``).
     - ``large_statements``: statements commit as write sets and in segments, and delete hubs
       (``large_statements.py``).
+    - ``tenant``: the workloads use a second database, beside a busy ``neo4j`` (``neighbour.py``).
     - ``detach_clients`` delete vertices with three or more edges in chunks (``detach.py``).
     - ``unique_key_clients`` address vertices by unique key (``unique_keys.py``).
     - ``edge_batch_clients`` send batches of edges (``edge_batches.py``).
@@ -191,6 +200,7 @@ def run(
         turnover=turnover,
         backups=backups,
         large_statements=large_statements,
+        tenant=tenant,
         only=tuple(only),
     )
     config = _config(seed, impatient=impatient)
@@ -198,6 +208,8 @@ def run(
         config = replace(config, limits=HUB_LIMITS)
     if large_statements:
         config = replace(config, limits=with_small_segments(config.limits))
+    if tenant:
+        config = replace(config, partition_count=_NEIGHBOUR_PARTITIONS)
     banks: list[Bank] = []
     worlds: list[World] = []
     watches: list[Watch] = []
@@ -211,8 +223,10 @@ def run(
 
     async def scenario(world: World) -> None:
         worlds.append(world)
+        if tenant:
+            world.use_tenant(SIM_CONFIG.partition_count)
         trouble = Chaos(world, pace=pace, turnover=turnover, only=only) if chaos else None
-        if trouble is not None and not (only or turnover) and seed % 7 == 5:
+        if trouble is not None and not (only or turnover or tenant) and seed % 7 == 5:
             trouble.hold_back_version()
         banks.append(Bank(world, history))
         watches.append(Watch(world))
@@ -326,6 +340,8 @@ async def _live(
     world, history = bank.world, bank.history
     world.start_all()
     await world.until_ready()
+    if world.database:
+        await world.create_tenant()
     if bank_clients:
         await BankClient(bank, "founder", attempts=20).open_accounts()
     if unique_key_clients:
@@ -346,6 +362,8 @@ async def _live(
     reader = FeedReader(world, "reader", entities=world.seed % 2 == 0)
     following = asyncio.ensure_future(reader.run())
     tasks: list[Coroutine[Any, Any, None]] = [worker.run(until) for worker in workers]
+    neighbours = [Neighbour(world)] if world.database else []
+    tasks += [neighbour.run(until) for neighbour in neighbours]
     if trouble is not None:
         tasks.append(trouble.run(until))
     await asyncio.gather(*tasks)
@@ -357,6 +375,8 @@ async def _live(
     await _recover(bank, watch)
     if notary is not None:
         await notary.audit()
+    for neighbour in neighbours:
+        await neighbour.audit(world.nodes[0])
     await compare_past(world, history)
     await reader.finish(following, watch.closed.changes)
     watch.at_rest(history)

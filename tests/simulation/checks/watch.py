@@ -63,7 +63,7 @@ class Watch:
         self._views = Views(world)
         watch_quarantines(world)
         self._elections = ElectionSafety()
-        self.closed = ClosedTimestampsHold()
+        self.closed = ClosedTimestampsHold(world.partitions.groups[0])
         safety = StateMachineSafety()
         self.chain = ConfigurationChain()
         self.columns = ColumnCoherence(world)
@@ -123,11 +123,18 @@ class Watch:
         if replicas is not self._sorted[0]:
             databases: dict[int, list[ReplicaView]] = {0: [], **{key: [] for key in self._others}}
             for view in replicas:
-                if view.database not in databases:
-                    self._others[view.database] = _OtherDatabase(view.database)
-                databases.setdefault(view.database, []).append(view)
+                key = self._key_of(view)
+                if key not in databases:
+                    self._others[key] = _OtherDatabase(view.database)
+                databases.setdefault(key, []).append(view)
             self._sorted = replicas, databases
         return self._sorted[1]
+
+    def _key_of(self, view: ReplicaView) -> int:
+        """Return 0 for the meta group and the workloads' database, which get all checks."""
+        if not view.group or view.database == self._world.database:
+            return 0
+        return view.database or -1
 
     def _have_grown(self, replicas: list[ReplicaView]) -> bool:
         if replicas is not self._bounded:
@@ -190,7 +197,7 @@ class Watch:
             ReplicaEquality(),
             CacheCoherence(),
             TransactionAtomicity(),
-            NoLostWrite(answers),
+            NoLostWrite(answers, self._world.partitions),
             IndexConsistency(),
             UniqueOwnership(),
             ConstraintSatisfaction(),
@@ -209,10 +216,8 @@ class Watch:
 
     def indexes_are_settled(self) -> bool:
         """Return True if every index that any server knows is READY."""
-        founded = [node.founded for node in self._world.nodes]
-        known = [
-            one for node in founded if node is not None for one in node.default.indexes.known()
-        ]
+        databases = [node.database for node in self._world.nodes]
+        known = [one for database in databases if database for one in database.indexes.known()]
         return all(one.state is IndexState.READY for one in known)
 
 
@@ -241,7 +246,7 @@ class _OtherDatabase:
 
     def _is_live_at(self, server: Server) -> bool:
         row = server.placements.databases.rows.get(self._database)
-        return row is not None and row.info.is_live
+        return not self._database or (row is not None and row.info.is_live)
 
 
 def _is_settled(node: Server, group: GroupId, table: GroupTable) -> bool:

@@ -292,7 +292,7 @@ class Chaos:
 
     async def _move_replicas(self) -> None:
         """Move one partition's replicas a few times, including reversed and redirected moves."""
-        partition = self.random.randrange(self.world.config.partition_count)
+        partition = self.random.randrange(self.world.partitions.count)
         for _ in range(self.random.randint(1, 4)):
 
             async def move(cluster: KotobaCluster) -> None:
@@ -309,7 +309,7 @@ class Chaos:
 
     async def _prefer_leader(self) -> None:
         """Request a leader transfer for one partition, as an operator would."""
-        partition = self.random.randrange(self.world.config.partition_count)
+        partition = self.random.randrange(self.world.partitions.count)
         node = self._some_node().name
 
         async def transfer(cluster: KotobaCluster) -> None:

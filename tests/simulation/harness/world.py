@@ -26,10 +26,12 @@ from cluster_core.common.config import (
     ReplicationConfig,
     StorageConfig,
 )
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import OtherCluster
 from cluster_core.errors import StorageFailed
 from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.search.workers import SearchRuntime
+from cluster_core.server.database import Database
 from cluster_core.server.health import readiness_of
 from cluster_core.server.server import Server
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
@@ -51,6 +53,8 @@ SIM_CONFIG: Final = ClusterConfig(
     storage=StorageConfig(cache_bytes_max=16_000),
 )
 """Uses 4 partitions, which expose the same bugs as 64 and run sixteen times faster."""
+
+TENANT: Final = "tenant"
 
 _START_TIMEOUT_S: Final = 60.0
 
@@ -243,7 +247,27 @@ class SimNode:
         if not self.alive:
             raise ProcessDied(self.name)
         assert self._process is not None
-        return await self._process.run(request(self.cluster))
+        cluster: Any = _Tenant(self.cluster) if self.world.database else self.cluster
+        return await self._process.run(request(cluster))
+
+    @property
+    def database(self) -> Database | None:
+        """The database of the workloads, if it is open on this server."""
+        server = self.founded
+        return None if server is None else server.databases.opened.get(self.world.database)
+
+
+class _Tenant:
+    """A server whose methods for ``neo4j`` go to the database ``TENANT`` instead."""
+
+    def __init__(self, cluster: KotobaCluster) -> None:
+        self._cluster = cluster
+        self._database = cluster.database(TENANT)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(
+            self._database if hasattr(type(self._database), name) else self._cluster, name
+        )
 
 
 class World:
@@ -262,6 +286,9 @@ class World:
         self.loop = loop
         self.seed = seed
         self.config = config
+        self.database = 0
+        """The id of the database that workloads use and invariants check (:meth:`use_tenant`)."""
+        self.partitions = Partitions(0, config.partition_count)
         self.random = random.Random(seed)
         self.target = MemoryTarget(delay_s=0.002)
         """The backup target that all servers share."""
@@ -290,6 +317,18 @@ class World:
         self.machines += other.machines
         self._beside.append(other)
         return other
+
+    def use_tenant(self, partition_count: int) -> None:
+        """Direct requests and invariants to a second database. Call it before the servers start."""
+        self.database, self.partitions = 1, Partitions(self.config.partition_count, partition_count)
+
+    async def create_tenant(self) -> None:
+        info = await self.nodes[0].ask(
+            lambda cluster: cluster.create_database(TENANT, self.partitions.count)
+        )
+        assert (info.id, info.partitions) == (self.database, self.partitions)
+        for node in self.nodes:
+            await node.ask(lambda cluster: cluster.find_database(TENANT))
 
     def add(self, *, peers: Sequence[SimNode]) -> SimNode:
         """Add a machine with an empty disk, configured to join the cluster through ``peers``."""
@@ -329,7 +368,7 @@ class World:
     @property
     def groups(self) -> range:
         """The ids of all Raft groups: the meta group and one for each partition."""
-        return range(self.config.partition_count + 1)
+        return range(self.partitions.groups.stop)
 
     def note(self, text: str) -> None:
         self.trace.append(f"{self.loop.time():10.6f} {text}")

@@ -91,3 +91,23 @@ def test_a_run_does_not_depend_on_the_order_of_sets() -> None:
         for seed in (1, 2)
     }
     assert len(prints) == 1
+
+
+TENANT_WORKLOADS = [
+    {"unique_key_clients": 1, "cypher_clients": 1},
+    {"nodes": 5, "detach_clients": 1, "edge_batch_clients": 1},
+    {"nodes": 4, "cypher_clients": 2, "cached_readers": 1, "large_statements": True},
+    {"search_clients": 2},
+]
+
+
+def test_invariants_hold_in_a_second_database() -> None:
+    made = run(200, seconds=4, clients=3, tenant=True)
+    assert made.world.partitions.first
+    assert made.history.acknowledged
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", range(201, 209))
+def test_all_workloads_hold_in_a_second_database(seed: int) -> None:
+    run(seed, seconds=8, clients=2, bank_clients=1, tenant=True, **TENANT_WORKLOADS[seed % 4])

@@ -20,7 +20,8 @@ _VERSIONED = (keys.ENTITY, keys.OUT, keys.IN)
 
 
 class ClosedTimestampsHold:
-    def __init__(self) -> None:
+    def __init__(self, first_group: GroupId = 1) -> None:
+        self._first_group = first_group
         self.closed: dict[GroupId, Timestamp] = {}
         """Per group: the highest closed timestamp seen."""
         self.changes: set[tuple[Timestamp, int, Digest]] = set()
@@ -83,7 +84,7 @@ class ClosedTimestampsHold:
         )
 
     def _note(self, timestamp: Timestamp, group: GroupId, change: Change) -> None:
-        self.changes.add((timestamp, group - 1, change.entity))
+        self.changes.add((timestamp, group - self._first_group, change.entity))
         self.versions[timestamp, change.entity] = change.version
 
     def _lowest_written(self, group: GroupId, entry: bytes) -> Timestamp | None:

@@ -19,7 +19,7 @@ from cluster_core.columns.generation import Generation
 from cluster_core.columns.table import Table
 from cluster_core.columns.traversal import Traversal
 from cluster_core.columns.view import GraphView
-from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp, group_of, partition_of
+from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp, group_of
 from cluster_core.graph.model.records import VERTEX, record_kind, record_labels, split_edge
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
@@ -75,10 +75,10 @@ class ColumnCoherence:
 
     def _new_samples(self, until: float) -> Iterator[_Sample]:
         for node in self._world.nodes:
-            server = node.founded
-            if server is None or "statements" not in vars(server.default):
+            server, database = node.founded, node.database
+            if server is None or database is None or "statements" not in vars(database):
                 continue
-            if (current := server.default.statements.columns._current) is None:
+            if (current := database.statements.columns._current) is None:
                 continue
             generation = current.generation
             seen = self._seen.get(node.name, (None, 0))
@@ -101,13 +101,12 @@ class ColumnCoherence:
     def _compare(self, sample: _Sample, replicas: list[ReplicaView]) -> None:
         """Compare with the server's own replicas where possible, and otherwise with any."""
         cached: list[_Fact] | None = None
-        count = self._world.config.partition_count
         for view in sorted(replicas, key=lambda it: it.node != sample.node):
             if not _is_comparable(view, sample):
                 continue
             del sample.turns[view.group]
             cached = list(_cached(sample)) if cached is None else cached
-            here = [it for it in cached if group_of(partition_of(it[0], count)) == view.group]
+            here = [it for it in cached if self._world.partitions.group_of(it[0]) == view.group]
             stored = set(_stored(view, sample.timestamp))
             assert len(here) == len(stored) and set(here) == stored, (  # noqa: PT018
                 f"group {view.group} at {sample.timestamp}: the column cache of {sample.node} "

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Timestamp, group_of
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, decode_definition
 from cluster_core.graph.indexes.unique import partition_of_key, unique_key
@@ -61,7 +60,7 @@ def _check_edge_keys(
     for at in _times(views, since):
         for name, record, properties in (it for one in views for it in _entities(one, index, at)):
             if key := unique_key(index.id, map(properties.get, index.unique)):
-                home = partitions[group_of(partition_of_key(key, Partitions(0, len(views))))]
+                home = partitions[group_of(partition_of_key(key, views[0].partitions))]
                 entry = mvcc.read_at(home.engine, keys.unique(home.group, key), at)
                 is_owner = entry is not None and entry[1] == name + edge_ends(record)[0][:8]
                 assert is_owner, f"at {at} edge {name.hex()} does not own its key {properties}"

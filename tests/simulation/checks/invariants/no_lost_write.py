@@ -5,8 +5,8 @@ A write is looked up by its change record, so only writes above the GC threshold
 
 from __future__ import annotations
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA
-from cluster_core.common.types import group_of
 from cluster_core.graph.requests.operations import OperationResult
 from cluster_core.storage import keys
 from tests.simulation.checks.invariants.view import ReplicaView
@@ -17,12 +17,13 @@ __all__ = ["NoLostWrite"]
 class NoLostWrite:
     """Checks at quiescence that the writes in ``acknowledged`` are on all their replicas."""
 
-    def __init__(self, acknowledged: list[OperationResult]):
+    def __init__(self, acknowledged: list[OperationResult], partitions: Partitions):
+        self._partitions = partitions
         self._acknowledged = acknowledged
 
     def check(self, replicas: list[ReplicaView]) -> None:
         for result in self._acknowledged:
-            group = group_of(result.partition)
+            group = self._partitions.groups[result.partition]
             key = keys.change(group, result.timestamp, result.digest)
             for view in replicas:
                 if view.group == group and result.timestamp > view.replica.horizon:

@@ -27,3 +27,10 @@ def _check(node: Server) -> None:
         assert _see(host.replicas.get(group)) == seen.get(group), (
             f"group {group}: {node.node_id} would tell readers of its replica what is so no more"
         )
+    for database in node.databases.opened.values():
+        own = {
+            group: one
+            for group, one in host.replicas.items()
+            if group in database.partitions.groups
+        }
+        assert database.router.replicas == own, f"{node.node_id}: the scope of {database.name}"

@@ -52,8 +52,8 @@ class ReadSetStability:
 
     def _follow_coordinators(self) -> None:
         for node in self._world.nodes:
-            if node.founded is not None:
-                coordinator = node.founded.default.executor._transactions
+            if node.database is not None:
+                coordinator = node.database.executor._transactions
                 if self._coordinators.get(node.name) is not coordinator:
                     self._coordinators[node.name] = coordinator
                     coordinator.begin = partial(self._begin, coordinator.begin)

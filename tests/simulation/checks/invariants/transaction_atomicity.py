@@ -11,7 +11,7 @@ Checked at quiescence:
 
 from __future__ import annotations
 
-from cluster_core.common.types import EntityId, GroupId, group_of, partition_of
+from cluster_core.common.types import EntityId, GroupId
 from cluster_core.graph.model.records import EDGE, VERTEX, record_kind
 from cluster_core.replication.segments import outcome_key
 from cluster_core.storage import keys, mvcc
@@ -48,9 +48,7 @@ class TransactionAtomicity:
         for source, target, edge in outgoing:
             missing = {source, target} - vertices
             assert not missing, f"{_text(source, target, edge)} without an end"
-        listed = {
-            (group_of(partition_of(source, len(groups))), edge) for source, _, edge in outgoing
-        }
+        listed = {(groups[0].partitions.group_of(source), edge) for source, _, edge in outgoing}
         assert listed == edges, "an edge is listed without its record, or has one and is not"
 
 

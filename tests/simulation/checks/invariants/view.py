@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Protocol
 
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.raft import Configuration, decode_configuration
@@ -47,6 +48,11 @@ class ReplicaView:
     founded: Server
     database: int = 0
     """The id of the replica's database. The meta group counts as part of the default one."""
+
+    @property
+    def partitions(self) -> Partitions:
+        """Those of the replica's database."""
+        return self.founded.placements.databases.owners[self.group].partitions
 
     @property
     def clock(self) -> Timestamp:
