@@ -32,7 +32,7 @@ WANTED: Final = (
     *("Statistics", "OperationAnswer", "Problem", "SearchAnswer"),
     *("CypherStatistics", "CypherNotification", "PlanStep", "RunningTransactions", "Termination"),
     *("Change", "Resolved", "ClusterEvent"),
-    *("ClusterStatus", "Index", "BackupJob", "Restore"),
+    *("ClusterStatus", "Database", "Index", "BackupJob", "Restore"),
 )
 """Root schemas; those they reference are generated too. Request types are in ``operations.py``."""
 

@@ -23,6 +23,7 @@ _CODES: Final = {
     400: "invalid_request",
     401: "unauthorized",
     403: "forbidden",
+    404: "not_found",
     410: "history_collected",
     429: "rate_limited",
     500: "internal",

@@ -28,6 +28,8 @@ __all__ = [
     "CypherNotification",
     "CypherStatistics",
     "CypherStatisticsConsistency",
+    "Database",
+    "DatabaseState",
     "Edge",
     "Entity",
     "Follow",
@@ -104,6 +106,7 @@ if TYPE_CHECKING:
     CypherStatisticsConsistency: TypeAlias = Literal[
         "strong", "read_your_writes", "eventual", "as_of"
     ]
+    DatabaseState: TypeAlias = Literal["online", "restoring", "dropping", "dropped"]
     FollowState: TypeAlias = Literal[
         "open",
         "copying",
@@ -193,6 +196,7 @@ else:  # a newer database may say more
     ClusterEventType = str
     ClusterStatusMode = str
     CypherStatisticsConsistency = str
+    DatabaseState = str
     FollowState = str
     FollowedDatabaseState = str
     HeardState = str
@@ -372,6 +376,18 @@ class CypherStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
     elapsed_ms: float
     consistency: CypherStatisticsConsistency
     """The consistency provided, which may be stronger than requested."""
+
+
+class Database(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A database of the cluster."""
+
+    name: str
+    id: int
+    """It is never reused, unlike the name."""
+    state: DatabaseState
+    partition_count: int
+    created_at: str | None
+    """None for ``neo4j``."""
 
 
 class Edge(PropertyAccess, Struct, frozen=True, kw_only=True, omit_defaults=True):

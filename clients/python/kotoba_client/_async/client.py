@@ -24,12 +24,14 @@ from kotoba_client.array_values import Frame, named_values
 from kotoba_client.conditions import Condition, Where
 from kotoba_client.conversions import RowList
 from kotoba_client.cypher import Table, parameter_to_json, row_from_json
+from kotoba_client.database_paths import database_path
 from kotoba_client.errors import KotobaError, NotFound, Truncated
 from kotoba_client.feed import Event
 from kotoba_client.load_results import LoadResult
 from kotoba_client.models import (
     BackupJob,
     ClusterStatus,
+    Database,
     Edge,
     Entity,
     Index,
@@ -90,11 +92,14 @@ class AsyncClient:
     advertise. ``tls`` is the cluster's CA certificate file or an SSL context. An ``https://``
     address needs neither if the system trusts the CA. For ``session``, see :attr:`session`.
     ``on_retry`` is called with the error before each retry.
+
+    ``database`` is the database of every call that concerns one graph. The default is ``neo4j``.
     """
 
     def __init__(
         self,
         *addresses: str,
+        database: str | None = None,
         api_key: str | None = None,
         user: str | None = None,
         password: str | None = None,
@@ -104,7 +109,14 @@ class AsyncClient:
         on_retry: Callable[[KotobaError], None] | None = None,
     ) -> None:
         self._connection = AsyncConnection(
-            addresses, api_key, tls, session, on_retry, user=user, password=password
+            addresses,
+            api_key,
+            tls,
+            session,
+            on_retry,
+            user=user,
+            password=password,
+            database=database,
         )
         self._timeout_s = TIMEOUT_S if timeout_s is None else timeout_s
         self._has_timeout = timeout_s is not None
@@ -653,6 +665,23 @@ class AsyncClient:
         """Return the cluster status as seen by one server."""
         return await self._answer(_plain("GET", "/v1/status"), ClusterStatus)
 
+    async def databases(self) -> list[Database]:
+        """List the databases that this client may access."""
+        return (await self._answer(_plain("GET", "/v1/databases"), _Databases)).databases
+
+    async def create_database(self, name: str, *, partition_count: int = 1) -> Database:
+        """Create an empty database. Raises AlreadyExists."""
+        body = {"name": name, "partition_count": partition_count}
+        return await self._answer(_plain("POST", "/v1/databases", body), Database)
+
+    async def drop_database(self, name: str) -> None:
+        """Delete a database with all its data and history. Raises NotFound.
+
+        The request is not repeated once it may have been executed, because the name may by then
+        belong to a new database.
+        """
+        await self.ask(_plain("DELETE", database_path(name)))
+
     async def running_transactions(self) -> RunningTransactions:
         """List the running Cypher transactions: all for an admin, else those of this API key."""
         return await self._answer(_plain("GET", "/v1/cypher/transactions"), RunningTransactions)
@@ -750,7 +779,8 @@ class AsyncClient:
     ) -> Any:
         """Call any other HTTP API endpoint and return the decoded JSON.
 
-        A POST is not retried if it may already have been executed.
+        A route of one graph, such as ``/v1/indexes``, is that of this client's database. A POST is
+        not retried if it may already have been executed.
         """
         request = _plain(method, path, body, parameters or {}, repeatable=method != "POST")
         return msgspec.json.decode((await self.ask(request)).content)
@@ -796,6 +826,10 @@ class _Transaction(msgspec.Struct):
 
 class _BackupJobs(msgspec.Struct):
     jobs: list[BackupJob]
+
+
+class _Databases(msgspec.Struct):
+    databases: list[Database]
 
 
 class _Indexes(msgspec.Struct):

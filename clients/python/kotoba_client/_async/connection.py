@@ -16,9 +16,12 @@ import msgspec
 
 from kotoba_client._async.liveness import FROZEN_S, AsyncProbingTransport
 from kotoba_client._async.world import Http, sleep
+from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.errors import (
+    Forbidden,
     HistoryLost,
     KotobaError,
+    NotFound,
     PasswordChangeRequired,
     ProblemError,
     Unreachable,
@@ -61,7 +64,10 @@ class AsyncConnection:
         *,
         user: str | None = None,
         password: str | None = None,
+        database: str | None = None,
     ) -> None:
+        self.database = database
+        self._database_path = None if database is None else database_path(database)
         if (user is None) != (password is None):
             raise ValueError("give both user and password")
         if user is not None and api_key is not None:
@@ -104,13 +110,19 @@ class AsyncConnection:
         if timeout_s:  # a single attempt needs no server discovery
             with suppress(PasswordChangeRequired):  # this request may be the change
                 await self.meet(timeout_s)
-        return await self._ask(request, timeout_s)
+        return await self._ask(request, timeout_s, path_in(self.database, request.path))
 
     async def meet(self, timeout_s: float) -> None:
         """Discover the cluster's servers, once, before the first request."""
-        if not self.cluster.partition_count:
-            status = await self._ask(STATUS, timeout_s)
-            self.cluster.learn(msgspec.json.decode(status.content))
+        if self.cluster.partition_count or self.cluster.id:  # a tenant is told no count
+            return
+        status = msgspec.json.decode((await self._ask(STATUS, timeout_s, STATUS.path)).content)
+        if self._database_path is not None:
+            # This client may be about to create the database. A wrong count costs only redirects.
+            with suppress(NotFound, Forbidden):
+                own = await self._ask(STATUS, timeout_s, self._database_path)
+                status["partitions"] = msgspec.json.decode(own.content)
+        self.cluster.learn(status)
 
     async def recognise(self, url: str) -> None:
         """Verify an advertised address before its first use.
@@ -132,13 +144,13 @@ class AsyncConnection:
             raise httpx.ConnectError(f"there is no server of this cluster at {url}")
         self.cluster.answered(url)
 
-    async def _ask(self, request: Request, timeout_s: float) -> httpx.Response:
+    async def _ask(self, request: Request, timeout_s: float, path: str) -> httpx.Response:
         attempts = Attempts(self.cluster, request, timeout_s, monotonic())
         while True:
             place = attempts.place(monotonic())
             try:
                 await self.recognise(place.url)
-                response = await self._send(request, place)
+                response = await self._send(request, place, path)
             except httpx.TransportError as error:
                 why: KotobaError = Unreachable(place.url, error)
                 if _is_untrusted(error):
@@ -158,7 +170,7 @@ class AsyncConnection:
                 self._on_retry(why)
             await sleep(pause_s)
 
-    async def _send(self, request: Request, place: Place) -> httpx.Response:
+    async def _send(self, request: Request, place: Place, path: str) -> httpx.Response:
         headers = dict(self.auth_header)
         if self.session:
             headers[SESSION] = self.session
@@ -173,7 +185,7 @@ class AsyncConnection:
         wait_s += len(content or b"") // PARSED_BYTES_PER_S
         built = self._http.build_request(
             request.method,
-            place.url + request.path,
+            place.url + path,
             params=request.parameters_at(place) or None,
             content=content,
             headers=headers,

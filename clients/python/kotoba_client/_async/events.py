@@ -15,6 +15,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketExce
 from kotoba_client._async.connection import CONNECT_S, AsyncConnection
 from kotoba_client._async.sockets import ClientConnection, connect, receive
 from kotoba_client._async.world import sleep
+from kotoba_client.database_paths import path_in
 from kotoba_client.errors import ProblemError, Unreachable, error_of_answer
 from kotoba_client.feed import Event, Feed, error_of_close
 from kotoba_client.routing import Attempts, Request
@@ -80,7 +81,7 @@ def _connect(
 ) -> AbstractAsyncContextManager[ClientConnection]:
     where = urlencode({**parameters, **({} if since is None else {"since": since})})
     return connect(
-        f"ws{url.removeprefix('http')}/v1/events?{where}",
+        f"ws{url.removeprefix('http')}{path_in(connection.database, '/v1/events')}?{where}",
         additional_headers=connection.auth_header,
         ssl=connection.tls,
         proxy=None,
