@@ -4,6 +4,7 @@ import { type BulkOptions, newKey, type Outcome, writeMany } from "./bulk.js";
 import { Connection, type Parameters, type Patience, type Request } from "./connection.js";
 import type { CredentialOptions } from "./credentials.js";
 import { parameterOf, type Table, tableOf } from "./cypher.js";
+import { databasePath } from "./database-paths.js";
 import { type KotobaError, NotFound, Truncated } from "./errors.js";
 import { follow, type WebSocketClass } from "./events.js";
 import { toJson } from "./json.js";
@@ -32,6 +33,8 @@ import type {
   ClusterStatus,
   Consistency,
   CypherAnswer,
+  Database,
+  DatabasesAnswer,
   Direction,
   Edge,
   Entity,
@@ -62,6 +65,8 @@ export type Search = { readonly limit?: number } & (
 );
 
 export interface ClientOptions extends Settings, CredentialOptions {
+  /** The database of every call that concerns one graph. The default is `neo4j`. */
+  readonly database?: string | undefined;
   /** See {@link Client.session}. */
   readonly session?: string;
   /** Replaces the platform's `fetch`, for example to use a proxy or a private CA. */
@@ -582,6 +587,28 @@ export class Client {
     return (await this.request("GET", "/v1/status")) as ClusterStatus;
   }
 
+  /** Lists the databases that this client may access. */
+  async databases(): Promise<readonly Database[]> {
+    return ((await this.request("GET", "/v1/databases")) as DatabasesAnswer).databases;
+  }
+
+  /** Creates an empty database, by default of one partition. Throws `AlreadyExists`. */
+  async createDatabase(
+    name: string,
+    { partitionCount }: { readonly partitionCount?: number } = {},
+  ): Promise<Database> {
+    const body = { name, partition_count: partitionCount };
+    return (await this.request("POST", "/v1/databases", { body })) as Database;
+  }
+
+  /**
+   * Deletes a database with all its data and history. Throws `NotFound`. The request is not repeated
+   * once it may have been executed, because the name may by then belong to a new database.
+   */
+  async dropDatabase(name: string): Promise<void> {
+    await this.#ask({ method: "DELETE", path: databasePath(name), isRepeatable: false });
+  }
+
   /** Lists the indexes and their build progress. */
   async indexes(): Promise<Index[]> {
     return ((await this.request("GET", "/v1/indexes")) as IndexesAnswer).indexes;
@@ -695,6 +722,7 @@ export class Client {
   /**
    * Calls any other HTTP API endpoint and returns the response body. The response types are
    * exported under their OpenAPI names. A POST is not retried if it may already have been executed.
+   * A route of one graph, such as `/v1/indexes`, is that of this client's database.
    */
   request(
     method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE",

@@ -6,9 +6,12 @@ import {
   type Credentials,
   credentialsOf,
 } from "./credentials.js";
+import { databasePath, pathIn } from "./database-paths.js";
 import {
+  Forbidden,
   HistoryLost,
   type KotobaError,
+  NotFound,
   PasswordChangeRequired,
   type ProblemError,
   Unreachable,
@@ -16,7 +19,7 @@ import {
 import { fromJson, toJson } from "./json.js";
 import { errorOf, errorOfStatus } from "./problems.js";
 import { Attempts, Cluster, type Failure, type Place, type Routed } from "./routing.js";
-import type { ClusterStatus, Problem } from "./schema.js";
+import type { ClusterStatus, Database, Problem } from "./schema.js";
 
 /** Added to the server-side timeout so that the server's own timeout response can arrive. */
 const ON_THE_WAY_MS = 1_000;
@@ -64,6 +67,7 @@ export interface Patience {
 }
 
 export interface ConnectionOptions extends CredentialOptions {
+  readonly database?: string | undefined;
   readonly session?: string | undefined;
   readonly fetch?: typeof fetch | undefined;
   readonly onRetry?: ((reason: KotobaError) => void) | undefined;
@@ -73,9 +77,11 @@ const STATUS: Request = { method: "GET", path: "/v1/status", isRepeatable: true 
 
 export class Connection {
   readonly cluster: Cluster;
+  readonly database: string | undefined;
   credentials: Credentials | undefined;
   /** The newest timestamp seen so far. It is sent with every request. */
   session: string;
+  readonly #databasePath: string | undefined;
   readonly #fetch: typeof fetch;
   readonly #onRetry: (reason: KotobaError) => void;
 
@@ -84,6 +90,8 @@ export class Connection {
     if (addresses.some((address) => /^(\w+:\/\/)?[^/]*@/.test(address)))
       throw new TypeError("an address cannot contain credentials; give user and password");
     this.cluster = new Cluster(addresses);
+    this.database = options.database;
+    this.#databasePath = this.database === undefined ? undefined : databasePath(this.database);
     this.credentials = credentialsOf(options);
     this.session = options.session ?? "";
     this.#fetch = options.fetch ?? globalThis.fetch.bind(globalThis);
@@ -95,13 +103,28 @@ export class Connection {
     await this.meet(patience).catch((error: unknown) => {
       if (!(error instanceof PasswordChangeRequired)) throw error; // this request may be the change
     });
-    return this.#ask(request, patience);
+    return this.#ask({ ...request, path: pathIn(this.database, request.path) }, patience);
   }
 
   /** Discovers the cluster's servers, once, before the first request. */
   async meet(patience: Patience): Promise<void> {
     if (this.cluster.id) return;
-    this.cluster.learn((await this.#ask(STATUS, patience)) as ClusterStatus);
+    const status = (await this.#ask(STATUS, patience)) as ClusterStatus;
+    const partition_count =
+      (await this.#partitionCount(patience)) ?? status.partitions.partition_count;
+    this.cluster.learn({ ...status, partitions: { ...status.partitions, partition_count } });
+  }
+
+  async #partitionCount(patience: Patience): Promise<number | undefined> {
+    const path = this.#databasePath;
+    if (path === undefined) return undefined;
+    try {
+      return ((await this.#ask({ ...STATUS, path }, patience)) as Database).partition_count;
+    } catch (error) {
+      // This client may be about to create the database. A wrong count costs only redirects.
+      if (error instanceof NotFound || error instanceof Forbidden) return undefined;
+      throw error;
+    }
   }
 
   async #ask(request: Request, { timeoutMs, signal }: Patience): Promise<unknown> {

@@ -8,6 +8,7 @@ import {
   unreachable,
 } from "./connection.js";
 import type { Credentials } from "./credentials.js";
+import { pathIn } from "./database-paths.js";
 import type { ProblemError, Unreachable } from "./errors.js";
 import { Feed } from "./feed.js";
 import { fromJson } from "./json.js";
@@ -54,7 +55,10 @@ export async function* follow(
   const attempts = new Attempts(connection.cluster, EVENTS, performance.now() + timeoutMs);
   for (;;) {
     const { url } = await connection.next(attempts, signal);
-    const place = urlAt(url, { ...parameters, since: feed.since });
+    const place = urlAt(url + pathIn(connection.database, EVENTS.path), {
+      ...parameters,
+      since: feed.since,
+    });
     const stream = new Stream(webSocket, place, connection.credentials);
     const stop = (): void => stream.close();
     signal?.addEventListener("abort", stop);
@@ -78,7 +82,7 @@ export async function* follow(
 function urlAt(url: string, parameters: Parameters): string {
   const given = Object.entries(parameters).filter(([, value]) => value !== undefined);
   const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
-  return `${url.replace(/^http/, "ws")}/v1/events?${text}`;
+  return `${url.replace(/^http/, "ws")}?${text}`;
 }
 
 interface Ending {

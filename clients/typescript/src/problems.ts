@@ -87,6 +87,7 @@ const CODES: Record<number, ProblemCode> = {
   400: "invalid_request",
   401: "unauthorized",
   403: "forbidden",
+  404: "not_found",
   410: "history_collected",
   429: "rate_limited",
   502: "timeout", // the request may have reached a server

@@ -27,6 +27,7 @@ export function cluster(...replies: Reply[]): { fetch: typeof fetch; asked: Aske
   const answer = async (url: string, init: RequestInit): Promise<Response> => {
     const { host, pathname, searchParams } = new URL(url);
     if (pathname === "/v1/status") return status(host);
+    if (pathname === "/v1/databases/shop") return ok({ partition_count: 1 })();
     const request = {
       node: host,
       method: init.method as string,

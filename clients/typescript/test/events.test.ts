@@ -96,6 +96,12 @@ test("a password is the first message of every connection, and no part of the UR
   assert.doesNotMatch(urls.join(), /secret/);
 });
 
+test("events are those of the client's database", async () => {
+  const { urls, ...options } = webSockets(["1"]);
+  await take(new Client("a:1", { ...options, database: "shop" }).events({ since: "0" }), "1");
+  assert.equal(urls[0]?.href, "ws://a:1/v1/databases/shop/events?since=0");
+});
+
 test("what is not kept any more is said", async () => {
   const events = new Client("a:1", webSockets([{ closed: 4410 }])).events({ since: "1" });
   await assert.rejects(take(events, ""), HistoryCollected);

@@ -117,6 +117,36 @@ test("unusable credentials are refused without being shown", () => {
   assert.throws(() => new Client("http://ada:secret@10.0.0.1:8080"), isDiscreet);
 });
 
+test("calls on the graph name the database, and those on the cluster do not", async () => {
+  const { fetch, asked } = cluster(DONE);
+  const client = new Client(NODES, { fetch, database: "shop" }).using({ timeoutMs: 5_000 });
+  await client.createNode();
+  await client.request("GET", "v1/indexes");
+  await client.backupJobs();
+  await client.createDatabase("crm", { partitionCount: 4 });
+  await client.dropDatabase("crm");
+  assert.deepEqual(
+    asked.map(({ path }) => path.replace("/v1/", "")),
+    [
+      "databases/shop/operations",
+      "databases/shop/indexes",
+      "backups",
+      "databases",
+      "databases/crm",
+    ],
+  );
+  assert.equal(asked[3]?.body, '{"name":"crm","partition_count":4}');
+});
+
+test("the name of a database is never a path", async () => {
+  const { fetch, asked } = cluster(DONE);
+  for (const name of ["", "..", "shop/nodes", "shop%2Fnodes", "a?b", "shop\n"]) {
+    assert.throws(() => new Client(NODES, { database: name }), TypeError);
+    await assert.rejects(new Client(NODES, { fetch }).dropDatabase(name), TypeError);
+  }
+  assert.deepEqual(asked, []);
+});
+
 test("a leader out of reach is reached through another node", async () => {
   const { fetch, asked } = cluster(({ node, parameters }) => {
     if (node === "10.0.0.3:8080") return refused();
