@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
@@ -32,7 +33,9 @@ def test_pages_have_no_accessibility_violations(
     page.get_by_role("button", name="Table", exact=True).click()
     look(page, "the table")
     run(page, ":param one => 1\nPROFILE MATCH (n:Person|Unknown) RETURN n, $one, 'text' // comment")
-    expect(page.get_by_role("region", name="The plan")).to_be_visible()
+    expect(page.get_by_role("region", name="The plan")).to_contain_text(
+        re.compile("on columns|row by row")
+    )
     look(page, "a plan")
     page.get_by_role("link", name="Schema").click()
     expect(page.get_by_role("region", name="Labels")).to_contain_text("name")

@@ -7,6 +7,7 @@ import { cluster, isAdmin, refusal } from "./cluster/live.js";
 import { ClusterActions, ClusterPage } from "./cluster/page.js";
 import { ClusterPanel } from "./cluster/panel.js";
 import { Complaint } from "./complaint.js";
+import { DatabaseSelector, isDatabaseMissing, MissingDatabase } from "./databases.js";
 import { Logo } from "./icons.js";
 import { QueryPage } from "./query/page.js";
 import { page, PAGES } from "./route.js";
@@ -22,14 +23,13 @@ const CONTENTS = {
 
 export function App() {
   if (refusal.value && madeKey.value === undefined) return <SignIn />;
-  const isCluster = page.value === "cluster";
-  const Content = CONTENTS[page.value];
   return (
     <>
       <header class="top">
         <a class="brand" href="#graph">
           <Logo /> kotoba
         </a>
+        <DatabaseSelector />
         <nav aria-label="Pages">
           {Object.entries(PAGES).map(([name, title]) => (
             <a key={name} href={`#${name}`} aria-current={name === page.value ? "page" : undefined}>
@@ -47,6 +47,16 @@ export function App() {
           <a href="docs">API</a>
         </div>
       </header>
+      {isDatabaseMissing.value ? <MissingDatabase /> : <Page />}
+    </>
+  );
+}
+
+function Page() {
+  const isCluster = page.value === "cluster";
+  const Content = CONTENTS[page.value];
+  return (
+    <>
       <Band>{isCluster && isAdmin.value ? <ClusterActions /> : undefined}</Band>
       <main class={`at-${page.value}`}>
         <Content />

@@ -8,6 +8,22 @@ const CREDENTIALS = "kotoba.credentials";
 export const credentials: CredentialOptions | undefined =
   JSON.parse(sessionStorage.getItem(CREDENTIALS) ?? "null") ?? undefined;
 
+export const DEFAULT_DATABASE = "neo4j";
+
+/** The database that `?database=` names. Undefined for the default. */
+export const database = new URLSearchParams(location.search)
+  .get("database")
+  ?.toLowerCase()
+  // What cannot be a name becomes one that no database has, so that it does not mean the default.
+  .replace(/^(?![a-z0-9][a-z0-9._-]{0,62}$)[^]*/, "invalid_name");
+
+/** Returns the URL of the current page for another database. */
+export function urlOf(name: string): string {
+  const url = new URL(location.href);
+  url.search = name === DEFAULT_DATABASE ? "" : `?database=${name}`;
+  return url.href;
+}
+
 const troubleListeners = new Set<() => void>();
 
 /** The page is at `/` or `/dashboard`, below the path prefix of a reverse proxy if there is one. */
@@ -15,6 +31,7 @@ export const root = new URL(".", location.href).href;
 
 export const client = new Client(root, {
   ...credentials,
+  database,
   onRetry: () => troubleListeners.forEach((listener) => listener()),
 });
 

@@ -6,6 +6,7 @@ import { watchChanges } from "./activity/changes.js";
 import { watchLatency } from "./activity/latency.js";
 import { App } from "./app.js";
 import { findRole, isRefusal, watchCluster } from "./cluster/live.js";
+import { watchDatabases } from "./databases.js";
 import { countAll } from "./graph/contents.js";
 import { watchSelection } from "./graph/details.js";
 import { findSample } from "./graph/sample.js";
@@ -18,6 +19,7 @@ const AGAIN_MS = 1_000;
 
 render(<App />, document.body);
 watchCluster();
+watchDatabases();
 watchSelection();
 watchLatency();
 void watchChanges();

@@ -1,7 +1,7 @@
 /** The p99 latency of graph requests on this server, computed from its Prometheus histogram. */
 
 import { signal } from "@preact/signals";
-import { KotobaError } from "kotoba-client";
+import { Forbidden, KotobaError } from "kotoba-client";
 import { client } from "../client.js";
 import { cluster, refusal } from "../cluster/live.js";
 
@@ -26,10 +26,11 @@ export function watchLatency(): void {
     latencies.value = [...latencies.value.slice(1), found];
     latency.value = found ?? latency.value;
   };
-  setInterval(() => {
+  const timer = setInterval(() => {
     if (document.hidden || refusal.peek()) return;
     look().catch((error: unknown) => {
       if (!(error instanceof KotobaError)) throw error; // the health banner reports it
+      if (error instanceof Forbidden) clearInterval(timer); // metrics add up all databases
     });
   }, EVERY_S * 1_000);
 }

@@ -1,6 +1,7 @@
 /** Empty state of the graph page, with three ways to add data. */
 
 import { useSignal } from "@preact/signals";
+import { database } from "../client.js";
 import { Command } from "../parts.js";
 import { CREATE_EXAMPLE } from "../query/examples.js";
 import { openingStatement } from "../query/opening.js";
@@ -8,7 +9,9 @@ import { ask } from "../query/run.js";
 import { lookAt } from "./looks.js";
 import { KNOWS, loadSample, PEOPLE, PROJECTS, WORKS_ON } from "./sample.js";
 
-const IMPORT = "kotoba import --nodes Person=people.csv \\\n  --edges KNOWS=knows.csv";
+const IMPORT =
+  "kotoba import --nodes Person=people.csv \\\n  --edges KNOWS=knows.csv" +
+  (database === undefined ? "" : ` --database ${database}`);
 
 export function Empty() {
   const why = useSignal("");

@@ -2,6 +2,7 @@
 
 import { signal } from "@preact/signals";
 import type { Edge, Entity, Node } from "kotoba-client";
+import { database } from "../client.js";
 import { readList, writeList } from "../storage.js";
 import { valueText } from "./json.js";
 
@@ -12,6 +13,7 @@ const NAME_LIKE = /(name|title)$/i;
 const ID_LIKE = /(?:^|[_ ])(?:id|code|key|ID)$|Id$|ID$|Code$/;
 /** Longer strings are treated as descriptions, not names. */
 const NAME_LENGTH_MAX = 60;
+const STORED = database === undefined ? "captions" : `captions.${database}`;
 
 /** The caption property of each label, inferred from a sample of its nodes. */
 const inferred = new Map<string, string>();
@@ -19,7 +21,7 @@ const inferred = new Map<string, string>();
 const textProperties = new Set<string>();
 /** The caption property that the user chose for each label. */
 export const chosenCaptions = signal<ReadonlyMap<string, string>>(
-  new Map(readList<[string, string]>("captions")),
+  new Map(readList<[string, string]>(STORED)),
 );
 
 /** Sets the caption property of a label. The empty string restores the inferred one. */
@@ -28,7 +30,7 @@ export function chooseCaption(label: string, property: string): void {
   if (property) chosen.set(label, property);
   else chosen.delete(label);
   chosenCaptions.value = chosen;
-  writeList("captions", [...chosen]);
+  writeList(STORED, [...chosen]);
 }
 
 export function nameOf(node: Node): string {

@@ -3,6 +3,8 @@
 import type { PlanStep } from "kotoba-client";
 import { count, number } from "../parts.js";
 
+const EXECUTIONS = { columns: "on columns", rows: "row by row", both: "on columns and rows" };
+
 export function Plan({ plan }: { plan: PlanStep }) {
   return (
     <div class="plan" tabIndex={0} role="region" aria-label="The plan">
@@ -12,7 +14,7 @@ export function Plan({ plan }: { plan: PlanStep }) {
 }
 
 function Step({ step, totalMs }: { step: PlanStep; totalMs: number }) {
-  const { name, details, scanned, time_ms, children } = step;
+  const { name, details, scanned, time_ms, execution, children } = step;
   const percent = totalMs && (100 * (time_ms ?? 0)) / totalMs;
   return (
     <div class="step">
@@ -22,6 +24,7 @@ function Step({ step, totalMs }: { step: PlanStep; totalMs: number }) {
         <code>{details}</code>
         <span>
           {[
+            execution && EXECUTIONS[execution],
             scanned && `${number(scanned)} read`,
             typeof time_ms === "number" && `${time_ms.toFixed(2)} ms (${Math.round(percent)} %)`,
           ]
