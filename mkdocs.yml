@@ -33,6 +33,7 @@ nav:
       - use/algorithms.md
       - use/drivers.md
       - use/clients.md
+      - use/databases.md
       - use/dashboard.md
       - use/embedding.md
   - Operate:

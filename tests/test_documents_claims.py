@@ -74,6 +74,7 @@ CLAIMS: Final = (
     Claim("docs/use/csv.md", "app/cli/test_import_dry_run.py", count=1),
     Claim("docs/use/import-export.md", "test_bulk_document.py", count=9),
     Claim("docs/use/cypher.md", _USAGE, language="console"),
+    Claim("docs/use/databases.md", "test_databases_document.py", language="console"),
     Claim("docs/use/export.md", "test_bulk_document.py", count=6),
     Claim("docs/operate/backup.md", "test_restore_document.py", language="console"),
     Claim("docs/operate/backup.md", "test_restore_document.py", count=3),

@@ -107,6 +107,13 @@ def _key_file(text: str) -> Path:
     return Path(text)
 
 
+def _database(name: str) -> str:
+    from kotoba_client.database_paths import database_path
+
+    database_path(name)
+    return name.lower()
+
+
 def _user(name: str) -> str:
     if ":" in name:
         raise ValueError("give only the name, without a colon or a password")
@@ -146,6 +153,12 @@ class ClientSettings:
             "Any server of the cluster, or a comma-separated list, of which the first that is "
             "ready is used. Redirects are followed. `host:port` means HTTP, or HTTPS with "
             "`--tls-ca`.",
+        ),
+    )
+    database: str | None = field(
+        default=None,
+        metadata=_read_by(
+            _database, "The database of commands that concern one graph. Default: `neo4j`."
         ),
     )
     tls_ca: Path | None = field(

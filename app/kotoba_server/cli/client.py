@@ -10,9 +10,11 @@ import typer
 from kotoba_server.cli.backups import backup, backups, verify
 from kotoba_server.cli.bulk import export, import_
 from kotoba_server.cli.command_groups import GroupedCommands
-from kotoba_server.cli.completion import completion
+from kotoba_server.cli.completion import completion, databases
 from kotoba_server.cli.connection.connect import connect
+from kotoba_server.cli.connection.database import use_database
 from kotoba_server.cli.cypher import cypher
+from kotoba_server.cli.databases import databases_app
 from kotoba_server.cli.delete import delete
 from kotoba_server.cli.indexes import indexes_app
 from kotoba_server.cli.keys import keys_app
@@ -30,6 +32,7 @@ client_app = new_app(GroupedCommands)
 client_app.add_typer(indexes_app, name="indexes")
 client_app.add_typer(members_app, name="members")
 client_app.add_typer(partitions_app, name="partitions")
+client_app.add_typer(databases_app, name="databases")
 client_app.add_typer(keys_app, name="keys")
 client_app.add_typer(transactions_app, name="transactions")
 
@@ -44,6 +47,17 @@ def _client(
             help="Any server of the cluster; if repeated, the first that is ready. Also "
             "KOTOBA_URL, with commas.  [http://127.0.0.1:8080]",
             metavar="URL",
+        ),
+    ] = None,
+    database: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--database",
+            "-d",
+            help="The database of a command that concerns one graph; also KOTOBA_DATABASE. With "
+            "keys create, it limits the key, and may be repeated.  [neo4j]",
+            metavar="NAME",
+            autocompletion=databases,
         ),
     ] = None,
     key_file: Annotated[
@@ -95,7 +109,15 @@ def _client(
             "asked for it, set KOTOBA_PASSWORD, or use --password-file FILE",
             exit_code=2,
         )
+    command = context.invoked_subcommand
+    if database and command in ("standby", "rebalance"):
+        raise Misused(f"{command} concerns every database; leave out --database")
+    if len(set(database or ())) > 1 and command != "keys":
+        raise Misused("give --database only once")
     context.obj = connect(context.params)
+    if database and command == "import":
+        names = [argument.partition("=")[0] for argument in context.meta["arguments"]]
+        use_database(database[0].lower(), is_optional="--database" in names[names.index(command) :])
 
 
 _JSON_ARGUMENT: Final = "JSON, or @file, or - for stdin."

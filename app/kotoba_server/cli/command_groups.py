@@ -11,7 +11,7 @@ from typer.core import TyperGroup
 __all__ = ["GroupedCommands", "hoisted"]
 
 _SECTIONS: Final = {
-    "Data": ("cypher", "import", "export", "delete", "indexes", "transactions"),
+    "Data": ("cypher", "import", "export", "delete", "indexes", "transactions", "databases"),
     "JSON API": ("query", "op", "events"),
     "Cluster": ("status", "issues", "members", "partitions", "distribution", "rebalance", "keys"),
     "Backup and recovery": ("backup", "backups", "verify", "restore", "standby"),
@@ -21,13 +21,14 @@ _SECTIONS: Final = {
 class GroupedCommands(TyperGroup):
     """A command group that accepts its value options at any position: ``kotoba status --url X``.
 
-    No subcommand may have an option of the same name.
+    No subcommand may have an option of the same name. ``meta["arguments"]`` has the typed order.
     """
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         own = {
             name for one in self.params if not getattr(one, "is_flag", True) for name in one.opts
         }
+        ctx.meta["arguments"] = tuple(args)
         return super().parse_args(ctx, hoisted(args, own))
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:

@@ -14,7 +14,7 @@ import typer
 
 from kotoba_server.command_errors import CommandFailed
 
-__all__ = ["completion", "keys", "labels", "members", "prepare"]
+__all__ = ["completion", "databases", "keys", "labels", "members", "prepare"]
 
 ANSWER_S: Final = 1.0
 """Timeout for fetching suggestions from the cluster."""
@@ -94,6 +94,11 @@ def prepare() -> None:
 def members(context: typer.Context) -> list[str]:
     """Suggest the names of servers."""
     return [one["node_id"] for one in _ask(context, "/v1/members", "members")]
+
+
+def databases(context: typer.Context) -> list[str]:
+    """Suggest the names of databases."""
+    return [entry["name"] for entry in _ask(context, "/v1/databases", "databases")]
 
 
 def labels(context: typer.Context) -> list[str]:

@@ -40,23 +40,22 @@ def _keys_create(
         str | None,
         typer.Option(help="After 90d, 12h or 30m, or at a time. Default: never.", metavar="TIME"),
     ] = None,
-    database: Annotated[
-        list[str] | None,
-        typer.Option(help="Limit the key to this database; may be repeated.", metavar="NAME"),
-    ] = None,
 ) -> None:
     """Create an API key. It is printed only once, alone on stdout.
 
     \b
       kotoba keys create shop --role writer --expires 90d > shop.key
       kotoba --key-file shop.key status
+      kotoba keys create tenant --role writer --database shop --database crm
+
+    --database limits the key to those databases; KOTOBA_DATABASE does not.
 
     In a cluster without users, the first key must be an admin's; from then on every client needs
     credentials.
     """
     from kotoba_server.cli.commands.keys import create
 
-    create(context.obj, name, role, expires, database or [])
+    create(context.obj, name, role, expires, context.find_root().params["database"] or [])
 
 
 @keys_app.command("list")

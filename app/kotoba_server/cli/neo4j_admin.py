@@ -43,7 +43,7 @@ _FLAGS: Final[dict[str, tuple[Sequence[str], Sequence[str]]]] = {
 """For ``--flag[=true|false]``, the arguments if it is true, and if it is false."""
 _IGNORED: Final = frozenset(
     {
-        *("--database", "--additional-config", "--high-parallel-io", "--read-buffer-size"),
+        *("--additional-config", "--high-parallel-io", "--read-buffer-size"),
         *("--threads", "--processors", "--max-memory", "--max-off-heap-memory"),
     }
 )

@@ -54,6 +54,7 @@ from kotoba_server.cli.bulk_io.reading import check_header
 from kotoba_server.cli.bulk_io.resume.reruns import Reruns
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.cli.connection.credentials import credentials
+from kotoba_server.cli.connection.database import database, is_database_optional, use_database
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import close_to_others, write_privately
 
@@ -108,6 +109,15 @@ def import_files(url: str, options: ImportOptions) -> int:
     return _ROWS_FAILED if outcome.failed else 0
 
 
+async def _fall_back_to_only_database(api: Api, meter: Meter) -> None:
+    """Ignore ``--database`` as earlier releases did, if the cluster has none but ``neo4j``."""
+    answer = (await api.request("GET", "/v1/databases", accept=(404,))).json()
+    if "databases" not in answer or [entry["name"] for entry in answer["databases"]] == ["neo4j"]:
+        if database() != "neo4j":
+            meter.note(f"there is no database {database()}; importing into neo4j, the only one")
+        use_database(None)
+
+
 async def _load(
     url: str, options: ImportOptions, sources: Sequence[Source], keys: _Keys, ledger: Ledger
 ) -> Outcome:
@@ -118,6 +128,8 @@ async def _load(
     credentials()  # the progress bar would erase a password prompt
     with metered(quiet=options.as_json) as meter:
         async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
+            if is_database_optional():
+                await _fall_back_to_only_database(api, meter)
             await api.wait_for_cluster()
             meter.comparing(sum(source.size for source in sources))
             identified = await identify(inputs, meter.compared)

@@ -18,6 +18,7 @@ from rich.segment import Segment
 from kotoba_client import AsyncClient, KotobaError, Resolved
 from kotoba_server.cli.commands.tables import print_events_line, print_result, print_status
 from kotoba_server.cli.connection.credentials import credentials
+from kotoba_server.cli.connection.database import database, program
 from kotoba_server.cli.connection.single_request import failure_line, request
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed, Misused
@@ -134,7 +135,9 @@ async def _follow(
     chosen = [name for name in (types or "").split(",") if name]
     output = console()
     try:
-        async with AsyncClient(url, **credentials(), tls=tls_for(url)) as cluster:
+        async with AsyncClient(
+            url, database=database(), **credentials(), tls=tls_for(url)
+        ) as cluster:
             async for event in cluster.events(*chosen, since=since, entities=entities):
                 if as_json:
                     print(msgspec.json.encode(event).decode(), flush=True)
@@ -176,7 +179,7 @@ def _parse(text: str) -> Any:
         return read_json(given)
     except BadJson as error:
         if _CYPHER.match(given):
-            command = f"kotoba cypher {shlex.quote(text)}"
+            command = f"{program()} cypher {shlex.quote(text)}"
             raise CommandFailed(f"this is Cypher, not JSON; run: {command}", exit_code=2) from None
         raise Misused(f"this cannot be sent: {error}") from None
 

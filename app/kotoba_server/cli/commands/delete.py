@@ -10,10 +10,11 @@ from typing import Any, Final, Literal
 from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.api import Api, ApiResponse, GaveUp
+from kotoba_server.cli.connection.database import database
 from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
 
-__all__ = ["delete_all"]
+__all__ = ["confirm", "delete_all"]
 
 Kind = Literal["nodes", "edges"]
 
@@ -30,9 +31,10 @@ def delete_all(url: str, kind: Kind, label: str | None, *, yes: bool, as_json: b
     """After confirmation, delete all nodes or edges, or those with ``label``."""
     count = _count(url, kind, label)
     which = kind if label is None else f"{kind} with the label {label}"
+    which += f" in {database()}" if database() else ""
     if count and not yes:
         with_edges = ", with all their edges" if kind == "nodes" else ""
-        _ask(f"{count:,} {which} are to be deleted{with_edges}.", as_json=as_json)
+        confirm(f"{count:,} {which} are to be deleted{with_edges}.", as_json=as_json)
     try:
         summary = asyncio.run(_delete(url, kind, label, count, quiet=as_json))
     except KeyboardInterrupt:
@@ -58,7 +60,7 @@ def _count(url: str, kind: Kind, label: str | None) -> int:
     return count
 
 
-def _ask(question: str, *, as_json: bool) -> None:
+def confirm(question: str, *, as_json: bool = False) -> None:
     """Ask for confirmation. Raises CommandFailed unless the user types yes."""
     if as_json or not sys.stdin.isatty():
         raise CommandFailed(f"{question} Add --yes to go on", exit_code=2)

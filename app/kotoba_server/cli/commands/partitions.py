@@ -10,6 +10,7 @@ from rich.text import Text
 from kotoba_server.cli.commands.client import console
 from kotoba_server.cli.commands.rebalance import move_text, notice
 from kotoba_server.cli.commands.views import Notice, names, page, show, table
+from kotoba_server.cli.connection.database import database, program
 from kotoba_server.cli.connection.single_request import request
 
 __all__ = ["lead", "list_partitions", "locate"]
@@ -54,7 +55,11 @@ def _page(
     rows_max: int | None,
 ) -> RenderableType:
     heard = {one["node_id"]: one["state"] for one in status["membership"]["nodes"]}
-    moving = {} if moves is None else {one["partition"]: one for one in moves["moving"]}
+    moving = {
+        move["partition"]: move
+        for move in (() if moves is None else moves["moving"])
+        if move.get("database", "neo4j") == (database() or "neo4j")
+    }
     rows = sorted(_row(one, heard, moving.get(one["partition"])) for one in partitions)
     notices = _notices(rows, heard)
     if not notices and (short := status["partitions"]["under_replicated"]):
@@ -70,7 +75,7 @@ def _page(
         leader = Text(row.leader or "none", "" if row.leader else "bold red")
         made.add_row(str(row.partition), leader, " ".join(row.nodes), row.note)
     hidden = len(rows) - len(shown)
-    more = [f"and {hidden} more; kotoba partitions --all lists them"] if hidden else []
+    more = [f"and {hidden} more; {program()} partitions --all lists them"] if hidden else []
     return page(notices, made, *more)
 
 

@@ -23,7 +23,7 @@ from kotoba_server.cli.bulk_io.progress import metered
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.api import Api
 from kotoba_server.cli.connection.credentials import credentials
-from kotoba_server.cli.connection.database import database
+from kotoba_server.cli.connection.database import database, program
 from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
 
@@ -82,7 +82,7 @@ def _watched(url: str, status: Status) -> Status:
         # The last step restores the API keys and users, which locks out an anonymous client.
         return {**status, "state": "done", "nodes": None, "edges": None}
     except KeyboardInterrupt:
-        why = "interrupted; the restore goes on, and kotoba restore --watch shows it"
+        why = f"interrupted; the restore goes on, and {program()} restore --watch shows it"
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
 
 

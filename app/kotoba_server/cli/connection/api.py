@@ -9,6 +9,7 @@ import asyncio
 import itertools
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from hashlib import sha256
 from types import TracebackType
 from typing import Any, Final, NamedTuple, TypeVar, cast
 
@@ -16,8 +17,10 @@ import httpx
 import orjson
 
 from kotoba_client import AsyncClient, KotobaError, Request, RetryError, Unreachable
+from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.routing import pause_s
 from kotoba_server.cli.connection.credentials import credentials
+from kotoba_server.cli.connection.database import database
 from kotoba_server.cli.connection.single_request import failure_line
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed
@@ -27,6 +30,8 @@ __all__ = ["TRANSIENT", "Api", "ApiResponse", "GaveUp", "one_ahead", "together"]
 TRANSIENT: Final = frozenset(kind.code for kind in RetryError.__subclasses__())
 """Error codes after which the same request may succeed."""
 
+_STATUS: Final = "/v1/status"
+"""Never that of a database, which a restore may not have opened yet."""
 _ANSWER_S: Final = 60.0
 """The longest time that a server spends on a request; each request sets its own timeout."""
 _TOLD_AFTER_S: Final = 5.0
@@ -71,6 +76,7 @@ class Api:
         self, url: str, *, patience_s: float, waiting: Callable[[str], None] = _ignore
     ) -> None:
         self.cluster_id = ""
+        self._database_id = ""
         self.status: Mapping[str, Any] = {}
         """The response of ``GET /v1/status`` at the start."""
         self.retried = 0
@@ -87,22 +93,31 @@ class Api:
 
     async def __aenter__(self) -> Api:
         try:
-            self.status = (await self.request("GET", "/v1/status")).json()
+            self.status = (await self.request("GET", _STATUS)).json()
             self.cluster_id = self.status["cluster_id"] or ""
         except BaseException:
             await self._cluster.aclose()
             raise
         return self
 
+    @property
+    def graph_id(self) -> str:
+        """Identifies the database in its cluster. A new one of the same name has another id."""
+        if not self._database_id:
+            return self.cluster_id
+        return sha256(f"{self.cluster_id}/{self._database_id}".encode()).hexdigest()
+
     async def wait_for_cluster(self) -> None:
-        """Wait until ``cluster_id`` is known. A server has none while its cluster is forming."""
+        """Wait until ``graph_id`` is known. A server has none while its cluster is forming."""
 
         def forming(answer: ApiResponse) -> str | None:
             return None if answer.json()["cluster_id"] else "the cluster is still forming"
 
         if not self.cluster_id:
-            self.status = (await self.request("GET", "/v1/status", unsettled=forming)).json()
+            self.status = (await self.request("GET", _STATUS, unsettled=forming)).json()
             self.cluster_id = self.status["cluster_id"]
+        if (name := database()) and name != "neo4j":
+            self._database_id = str((await self.request("GET", database_path(name))).json()["id"])
 
     async def __aexit__(
         self,
@@ -132,7 +147,7 @@ class Api:
         """
         request = Request(
             method=method,
-            path=path,
+            path=path if path == _STATUS else path_in(database(), path),
             parameters=parameters or {},
             body=body if body is None or isinstance(body, bytes) else orjson.dumps(body),
             content_type=content_type,

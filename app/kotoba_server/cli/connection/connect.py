@@ -1,4 +1,4 @@
-"""Connection setup: chooses the server, the credentials and the trusted certificate authorities."""
+"""Connection setup: chooses the server, database, credentials and trusted authorities."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from kotoba_server.cli.connection.credentials import Credentials, use_credentials
+from kotoba_server.cli.connection.database import use_database
 from kotoba_server.client_settings import ClientSettings, SettingError
 from kotoba_server.command_errors import CommandFailed
 
@@ -20,12 +21,14 @@ def connect(given: Mapping[str, Any], *, may_prompt: bool = True) -> str:
     Among several URLs, a ready server is preferred. Raises CommandFailed.
     """
     named = {**given, "url": ",".join(given.get("url") or ()) or None}
+    named["database"] = next(iter(given.get("database") or ()), None)
     try:
         settings = ClientSettings.load(named)
         chosen = _credentials(settings, given)
     except SettingError as error:
         raise CommandFailed(str(error), exit_code=2) from None
     use_credentials(chosen if may_prompt or chosen.keys() != {"user"} else {})
+    use_database(settings.database)
     urls = [re.sub("//.*@", "//", url) for url in settings.urls]  # messages show them
     if settings.tls_ca is not None:
         from kotoba_server.cli.connection.tls_trust import trust

@@ -11,8 +11,10 @@ import httpx
 import orjson
 
 from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
+from kotoba_client.database_paths import path_in
 from kotoba_client.routing import ANSWER_S_MAX
 from kotoba_server.cli.connection.credentials import credentials
+from kotoba_server.cli.connection.database import database
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed
 
@@ -88,7 +90,7 @@ def request(
         raise CommandFailed(f"this cannot be sent: {error}", exit_code=2) from None
     asked = Request(
         method=method,
-        path=path,
+        path=path_in(database(), path),
         parameters=parameters or {},
         body=content,
         idempotency_key=idempotency_key,

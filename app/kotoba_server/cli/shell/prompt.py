@@ -19,6 +19,7 @@ from prompt_toolkit.lexers import PygmentsLexer
 from pygments.lexers.graph import CypherLexer
 
 from kotoba_client import KotobaError
+from kotoba_server.cli.connection.database import database
 from kotoba_server.cli.shell.formatting import quoted_name
 from kotoba_server.cli.shell.passwords import may_hold_password
 from kotoba_server.cli.shell.runner import Runner
@@ -44,7 +45,7 @@ def converse(runner: Runner, url: str) -> int:
     """Run the prompt until the user leaves, and return the exit code."""
     names = Names(runner)
     session: PromptSession[str] = PromptSession(
-        lambda: "kotoba# " if runner.transaction.is_open else "kotoba> ",
+        lambda: (database() or "kotoba") + ("# " if runner.transaction.is_open else "> "),
         multiline=True,
         prompt_continuation="        ",
         key_bindings=_keys(),

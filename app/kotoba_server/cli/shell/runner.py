@@ -24,7 +24,9 @@ from kotoba_client import (
     Unreachable,
     cypher_lines,
 )
+from kotoba_client.database_paths import database_path, path_in
 from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.connection.database import database, use_database
 from kotoba_server.cli.connection.single_request import failure_line
 from kotoba_server.cli.exports.targets import STDOUT, Target
 from kotoba_server.cli.shell.formatting import literal, pointer, print_answer
@@ -64,6 +66,7 @@ typed before, Ctrl-C drops a statement, Ctrl-D leaves.
   :param name=value            set $name to JSON, or else a string
   :params, :params clear       show or remove all parameters
   :schema                      show labels, types, properties, indexes and constraints
+  :use name                    switch to another database; :use alone goes back to the first
   :exit
 """
 _BATCH_ROWS: Final = 4_096
@@ -78,6 +81,7 @@ class Runner:
         self.transaction: Final = Transaction(node, settings)
         self.has_exited = False
         self._node = node
+        self._first_database = database()
         self._settings = settings
         self._as_json = as_json
         self._is_saving = False
@@ -187,8 +191,10 @@ class Runner:
         try:
             if name in ("param", "params"):
                 self._param(argument)
+            elif name == "use":
+                self._use(argument)
             elif name not in actions:
-                known = ", :".join(sorted([*actions, "param", "params", "exit"]))
+                known = ", :".join(sorted([*actions, "param", "params", "use", "exit"]))
                 raise Misused(f"unknown command {command.text[:40]}; the commands are :{known}")
             elif argument and name != "help":
                 raise Misused(f":{name} takes no argument")
@@ -196,6 +202,18 @@ class Runner:
                 actions[name]()
         except Misused as error:
             raise Misused(_printable(f"{error} (line {command.line})")) from None
+
+    def _use(self, argument: str) -> None:
+        if self.transaction.is_open:
+            raise Misused("a transaction stays in its database; end it with :commit or :rollback")
+        name = re.sub(r"^`(.+)`$", r"\1", argument).lower() or self._first_database
+        if name and name != "system":
+            try:
+                path = database_path(name)
+            except ValueError as error:
+                raise Misused(str(error)) from None
+            self._node.request("GET", path)
+        use_database(name)
 
     def _param(self, argument: str) -> None:
         if not argument:
@@ -229,7 +247,7 @@ class Runner:
             raise Misused(f"this cannot be sent: {error}") from None
         request = Request(
             method="POST",
-            path="/v1/cypher",
+            path=path_in(database(), "/v1/cypher"),
             body=content,
             open_ended=True,
             timed=False,

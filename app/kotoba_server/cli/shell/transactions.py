@@ -14,6 +14,8 @@ from typing import Any, Final
 import httpx
 
 from kotoba_client import Client, KotobaError, Request
+from kotoba_client.database_paths import path_in
+from kotoba_server.cli.connection.database import database
 from kotoba_server.command_errors import Misused
 
 __all__ = ["Transaction"]
@@ -97,5 +99,6 @@ class Transaction:
             self._send("DELETE", f"{_PATH}/{transaction_id}")
 
     def _send(self, method: str, path: str, body: Any = None) -> httpx.Response:
+        path = path_in(database(), path)
         request = Request(method=method, path=path, body=body, open_ended=True, timed=False)
         return self._server.ask(request)

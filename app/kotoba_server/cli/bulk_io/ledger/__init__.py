@@ -58,6 +58,7 @@ class Ledger:
 
     @property
     def cluster_id(self) -> str | None:
+        """The ``graph_id`` of the target, which for ``neo4j`` is its cluster's id."""
         return self._db.fact("cluster") or None  # Earlier releases stored "" for a forming cluster.
 
     def bind(self, cluster_id: str) -> None:
@@ -66,8 +67,9 @@ class Ledger:
         known = self.cluster_id
         if known is not None and known != cluster_id:
             raise LedgerFailed(
-                f"{self.path} belongs to an import into another cluster ({known[:12]}). To import "
-                "into this one from the start, add --again; to merge into it, add --update"
+                f"{self.path} belongs to an import into another cluster or database "
+                f"({known[:12]}). To import into this one from the start, add --again; to merge "
+                "into it, add --update"
             )
         self._db.set_fact("cluster", cluster_id)
 

@@ -127,7 +127,7 @@ class BulkLoad:
         Raises CommandFailed, leaving the ledger unchanged, if the cluster has data.
         """
         if not again:
-            self._ledger.bind(self._api.cluster_id)
+            self._ledger.bind(self._api.graph_id)
             self._ledger.require_no_other_import()
         status = await last_restore(self._api)
         is_ours = status is not None and status["initial"] == self._ledger.import_id

@@ -224,10 +224,10 @@ class Loader:
         """Load the inputs in order."""
         identities = [one.identity for one in inputs]
         if self._update is None:
-            self._ledger.bind(self._api.cluster_id)
+            self._ledger.bind(self._api.graph_id)
             self._ledger.files.check_order(identities)
         else:
-            facts = [self._api.cluster_id, self._update.told, *(one.hex() for one in identities)]
+            facts = [self._api.graph_id, self._update.told, *(one.hex() for one in identities)]
             self._began = self._ledger.begin_update(" ".join(facts), self._update.now)
         known = {record.identity for record in self._ledger.files.records()}
         # A new file of edges may hold corrected rows, which a retry would write a second time.

@@ -10,7 +10,7 @@ from typing import Any, Final
 from cluster_core.common.hlc import parse_timestamp, rfc3339
 from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.connection.database import program
+from kotoba_server.cli.connection.database import database, program
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["PATH", "Status", "counts_of", "last_restore", "require_done", "watch"]
@@ -26,7 +26,6 @@ _POLL_S_MAX: Final = 2.0
 _ENDS: Final = ("done", "given_up", "damaged", "differs")
 """States that a restore does not leave by itself."""
 _UNITS: Final = {"loading": "segments", "checking": "partitions"}
-_GIVE_UP: Final = "kotoba restore --give-up empties the cluster"
 
 
 async def last_restore(api: Api) -> Status | None:
@@ -79,17 +78,21 @@ def counts_of(status: Status) -> str:
 
 def require_done(status: Status) -> None:
     """Raise CommandFailed, with advice, if the restore is blocked or was abandoned."""
-    problem = status["problem"]
+    problem, subject = status["problem"], "the database" if database() else "the cluster"
+    force, give_up = (
+        f"{program()} restore --force",
+        f"{program()} restore --give-up empties {subject}",
+    )
     match status["state"]:
         case "damaged":
             raise CommandFailed(
-                f"{problem}. The restore goes on when the file is whole; kotoba restore --force "
-                f"passes over it, {_GIVE_UP}"
+                f"{problem}. The restore goes on when the file is whole; {force} "
+                f"passes over it, {give_up}"
             )
         case "differs":
             raise CommandFailed(
-                f"the cluster stays closed: {problem}. kotoba restore --force opens it with "
-                f"{counts_of(status)}, {_GIVE_UP}"
+                f"{subject} stays closed: {problem}. {force} opens it with "
+                f"{counts_of(status)}, {give_up}"
             )
         case "given_up":
             raise CommandFailed("it was given up" + (f": {problem}" if problem else ""))

@@ -14,6 +14,7 @@ from kotoba_server.cli.bulk_io.planning.derived import Input, file_of, first_row
 from kotoba_server.cli.bulk_io.planning.missing_nodes import MissingNodes
 from kotoba_server.cli.bulk_io.resume.graph_checks import other_types
 from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.connection.database import program
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["find_keys"]
@@ -174,7 +175,7 @@ async def _ready(
     progress.
     """
     subject = f"the unique index on {label}.{','.join(names)}"
-    drop = f"kotoba indexes drop --unique {label} {' '.join(names)}"
+    drop = f"{program()} indexes drop --unique {label} {' '.join(names)}"
     done = 0
     began = moved_at = time.monotonic()
     while True:

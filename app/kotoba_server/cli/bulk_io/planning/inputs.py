@@ -30,6 +30,7 @@ from kotoba_server.cli.bulk_io.planning.paths import Match, matches
 from kotoba_server.cli.bulk_io.planning.plain_headers import with_roles
 from kotoba_server.cli.bulk_io.planning.samples import field_names, sample_of
 from kotoba_server.cli.bulk_io.reading import content_of, holds_both
+from kotoba_server.cli.connection.database import program
 from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["sources_of"]
@@ -78,7 +79,7 @@ def _check_spelling(options: ImportOptions) -> None:
 
 def _refuse_script(path: Path) -> None:
     if path.suffix.lower() in _SCRIPT_SUFFIXES:
-        command = f"kotoba cypher {shlex.quote(f'@{path}')}"
+        command = f"{program()} cypher {shlex.quote(f'@{path}')}"
         raise CommandFailed(f"{path} is a Cypher script; run: {command}", exit_code=2)
 
 

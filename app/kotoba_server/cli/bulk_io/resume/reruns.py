@@ -94,7 +94,7 @@ class Reruns:
         meter: Meter,
         inputs: Sequence[Identified],
     ) -> None:
-        self._cluster_id = api.cluster_id
+        self._graph_id = api.graph_id
         self._graph = GraphChecks(api)
         self._ledger = ledger
         self._meter = meter
@@ -105,14 +105,14 @@ class Reruns:
     async def before_import(self, *, again: bool, allow_duplicates: bool) -> None:
         """Prepare the ledger for a transactional import. Raises CommandFailed or LedgerFailed."""
         ledger = self._ledger
-        if again and not ledger.is_resuming_again(self._cluster_id, self._identities):
+        if again and not ledger.is_resuming_again(self._graph_id, self._identities):
             ledger.begin_again(self._identities)
         ledger.require_no_bulk_load()
         ledger.require_no_update()
         is_empty = not await self._graph.has_any("nodes")
         if is_empty:
             self._forget_emptied()
-        ledger.bind(self._cluster_id)
+        ledger.bind(self._graph_id)
         records = [await self._record_of(one) for one in self._inputs]
         if not is_empty and not ledger.files.has_unfinished():
             records = await self._without_deleted(records)
@@ -138,7 +138,7 @@ class Reruns:
         """Return True if the load must start over. Raises CommandFailed if it cannot go on."""
         ledger = self._ledger
         records = ledger.files.records()
-        if records and ledger.cluster_id not in (None, self._cluster_id):
+        if records and ledger.cluster_id not in (None, self._graph_id):
             self._keep_copy()
             return True
         known = {record.identity for record in records}
@@ -171,7 +171,7 @@ class Reruns:
         """Start over in an empty graph, unless the first chunks may still be on their way."""
         ledger = self._ledger
         records = ledger.files.records()
-        if ledger.cluster_id not in (None, self._cluster_id):
+        if ledger.cluster_id not in (None, self._graph_id):
             self._keep_copy()
         elif any(ledger.chunks.counts(record.file).written for record in records):
             self._note("the graph was emptied since the last import; importing from the start")
@@ -181,7 +181,7 @@ class Reruns:
 
     def _keep_copy(self) -> None:
         copy = self._ledger.copy_for_cluster()
-        self._note(f"the last import was into another cluster; its state is kept in {copy}")
+        self._note(f"the last import was into another cluster or database; its state is in {copy}")
 
     async def _record_of(self, one: Identified) -> FileRecord | None:
         """Return the record of this input, or of the input as it was before rows were appended."""

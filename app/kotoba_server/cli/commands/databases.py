@@ -1,0 +1,49 @@
+"""Database commands, ``kotoba databases``: list, create and drop."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rich.table import Table
+
+from kotoba_client.database_paths import database_path
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.commands.delete import confirm
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import Misused
+
+__all__ = ["create", "drop", "show"]
+
+_PATH: Final = "/v1/databases"
+
+
+def show(url: str, *, as_json: bool) -> None:
+    answer = request(url, "GET", _PATH)
+    if as_json:
+        print_json(answer)
+        return
+    table = Table(
+        "name", "state", "partitions", box=None, header_style="bold", padding=(0, 2, 0, 0)
+    )
+    for entry in answer["databases"]:
+        table.add_row(entry["name"], entry["state"], str(entry["partition_count"]))
+    console().print(table)
+
+
+def create(url: str, name: str, partition_count: int | None) -> None:
+    size = {} if partition_count is None else {"partition_count": partition_count}
+    created = request(url, "POST", _PATH, body={"name": name, **size})
+    console().print(f"created the database {created['name']}")
+
+
+def drop(url: str, name: str, *, yes: bool) -> None:
+    """After confirmation, drop a database."""
+    try:
+        path = database_path(name)
+    except ValueError as error:
+        raise Misused(str(error)) from None
+    if not yes:
+        request(url, "GET", path)  # so that a wrong name is reported before the question
+        confirm(f"The database {name} is to be deleted, with all its data and history.")
+    request(url, "DELETE", path)
+    console().print(f"dropped the database {name.lower()}")
