@@ -14,12 +14,14 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import NO_ACCOUNTS
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.common.versions import ACCOUNTS
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.graph.model.blocks import digest_of
@@ -170,8 +172,9 @@ class Primary:
     ) -> PrimaryResponse:
         """Pin history, so that all partitions keep it from the response's timestamp on."""
         self._require_followable(asked)
+        answer = await self._with_credentials(asked, answer, deadline)
         await self._backups.pins.keep(pin_of(asked.follower), None, deadline)
-        return await self._with_credentials(answer, deadline)
+        return answer
 
     async def _copy(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
@@ -206,24 +209,41 @@ class Primary:
             listed = self._listed = _list_indexes(catalog, asked.after)
         indexes = [] if listed.digest == asked.indexes_digest else listed.indexes
         answer = replace(answer, upto=upto, indexes=indexes, indexes_digest=listed.digest)
-        return await self._with_credentials(answer, deadline)
+        return await self._with_credentials(asked, answer, deadline)
 
-    async def _with_credentials(self, answer: PrimaryResponse, deadline: float) -> PrimaryResponse:
+    async def _with_credentials(
+        self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
+    ) -> PrimaryResponse:
+        """A standby without users adopts keys only if one is a permanent admin key. Otherwise it
+        would stay open, or keep revoked keys, so it is refused.
+        """
         credentials = await self._credentials.read(deadline)
+        has_key = any(key.is_permanent_admin for key in credentials.keys)
+        if asked.cluster_version < ACCOUNTS and not (has_key or credentials.is_open):
+            raise InvalidRequest(
+                "the standby's release has no users: upgrade all its servers, or give the primary "
+                "an admin key that does not expire"
+            )
         return replace(answer, api_keys=list(credentials.keys), accounts=credentials.accounts)
 
     # At the leader of the meta group.
 
     async def _serve_change(self, peer: NodeId, body: bytes) -> StandbyState:
         asked = decode_asked(body)
+        loses_accounts = (
+            asked.what == "fence"
+            and asked.cluster_version < ACCOUNTS
+            and (await self._credentials.read(within(ASK_TIMEOUT_S))).accounts != NO_ACCOUNTS
+        )
 
         def changed(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
             if asked.what == "hand_over":
                 return self._handed_over(asked, standby_state, evaluation, draft)
-            change = _fenced if asked.what == "fence" else _given_way
-            return change(asked, standby_state, evaluation, draft)
+            if asked.what == "fence":
+                return _fenced(asked, standby_state, evaluation, draft, loses_accounts)
+            return _given_way(asked, standby_state, evaluation, draft)
 
         return await self._standby_states.change(changed)
 
@@ -249,7 +269,11 @@ class Primary:
 
 
 def _fenced(
-    asked: StandbyRequest, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+    asked: StandbyRequest,
+    standby_state: StandbyState,
+    evaluation: Evaluation,
+    draft: Draft,
+    loses_accounts: bool,
 ) -> StandbyState:
     """Fence for a planned switchover. A refusal is recorded too, so that it cannot start later."""
     if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
@@ -261,6 +285,9 @@ def _fenced(
     new = StandbyState(other=asked.follower, switch=asked.switch)
     if any(one.state is IndexState.BUILDING for one in evaluation.definitions.values()):
         return replace(new, refusal="an index was not ready at the primary; switch when it is")
+    if loses_accounts:  # as a standby, this cluster would drop what its new primary lacks
+        why = "the primary's users, roles and limited keys would be lost; upgrade the standby first"
+        return replace(new, refusal=why)
     draft.enter(evaluation.mode.next("fenced"))
     return replace(new, state="fencing")
 

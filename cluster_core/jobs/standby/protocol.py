@@ -7,6 +7,7 @@ may now lead to another cluster or back to the sender. Requests may be repeated 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -82,6 +83,8 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     switch: _Time = 0
     indexes_digest: bytes = b""
     """The digest of the indexes that the standby already has, from an earlier response."""
+    cluster_version: int = 0
+    """The standby's, or 0 from a release that does not send it."""
 
 
 class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
@@ -163,7 +166,14 @@ def decode_asked(body: bytes) -> StandbyRequest:
 class PrimaryLink:
     """The standby's client for the primary."""
 
-    def __init__(self, other: OtherCluster, cluster_id: str, partition_count: int) -> None:
+    def __init__(
+        self,
+        other: OtherCluster,
+        cluster_id: str,
+        partition_count: int,
+        cluster_version: Callable[[], int],
+    ) -> None:
+        self._cluster_version = cluster_version
         self._other = other
         self._cluster_id = cluster_id
         self._partition_count = partition_count
@@ -214,7 +224,13 @@ class PrimaryLink:
         raise min(errors, key=lambda error: isinstance(error, NotFound), default=none)
 
     def _asked(self, what: _What, source: str) -> StandbyRequest:
-        return StandbyRequest(what, self._cluster_id, self._partition_count, source)
+        return StandbyRequest(
+            what,
+            self._cluster_id,
+            self._partition_count,
+            source,
+            cluster_version=self._cluster_version(),
+        )
 
     async def _ask_at(self, address: str, asked: StandbyRequest) -> PrimaryResponse:
         """Raises NotFound if another cluster is at the address, and Unavailable for other

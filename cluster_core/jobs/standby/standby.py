@@ -87,7 +87,7 @@ class Standby:
         self._pins = backups.pins
         self._restores = restores
         self._credentials = credentials
-        self._link = PrimaryLink(other, initial_cluster.cluster_id, count)
+        self._link = PrimaryLink(other, initial_cluster.cluster_id, count, router.cluster_version)
         self.restart_fence = RestartFence(
             meta, self.standby_states, backups.pins, router.host, size
         )

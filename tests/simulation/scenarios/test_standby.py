@@ -187,6 +187,38 @@ def test_users_roles_and_limited_keys_are_replicated_and_revoked() -> None:
 
 
 @pytest.mark.slow
+def test_a_standby_without_users_is_neither_left_open_nor_switched_to(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def as_older_release(self: Any, what: Any, source: str) -> protocol.StandbyRequest:
+        return protocol.StandbyRequest(what, self._cluster_id, self._partition_count, source)
+
+    monkeypatch.setattr(protocol.PrimaryLink, "_asked", as_older_release)
+
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        await settle(pair.second)
+        source, follower = pair.first.nodes[0], pair.second.nodes[0]
+        await users.create(source, "root")
+        with pytest.raises(InvalidRequest, match="admin key that does not expire"):
+            await follower.ask(lambda cluster: cluster.follow(pair.to_first.addresses[0]))
+        key = await source.ask(lambda c: c.create_key("ops", "admin", sha256(b"ops").digest()))
+        await _follow(pair)
+
+        await follower.ask(KotobaCluster.switch)
+        await asyncio.sleep(5)
+        assert standby_state_of(pair.second).state == "following"
+        assert "users" in standby_state_of(pair.second).refusal
+        await create(source)
+
+        await source.ask(lambda cluster: cluster.revoke_key(key.id))
+        await asyncio.sleep(5)
+        assert "does not expire" in (await follower.ask(KotobaCluster.following)).problem
+
+    play(0, in_pair(scenario), nodes=1, config=users.CHEAP_HASHES)
+
+
+@pytest.mark.slow
 def test_idempotency_keys_and_batch_results_are_replicated() -> None:
     admin, reader = (sha256(name).digest() for name in (b"admin", b"reader"))
 
