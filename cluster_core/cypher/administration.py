@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from cluster_core.common.activity import SYSTEM_DATABASE
+from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
@@ -50,7 +51,11 @@ class AdministrationProgram:
         plan = None if self._mode == "run" else PlanStep(name=step)
         if self._mode == "explain":
             return Table(columns=[], rows=[], plan=plan, explained_access="schema")
-        self.requirements.authorize(store.client().principal, SYSTEM_DATABASE)
+        client = store.client()
+        principal = client.principal
+        if principal is UNRESTRICTED and not client.is_admin:  # as an embedding program may say
+            principal = Principal(client.username, client.key_id)
+        self.requirements.authorize(principal, SYSTEM_DATABASE)
         table = await self._arguments.run(store, parameters, function_context, governor)
         arguments = dict(zip(table.columns, table.rows[0], strict=True))
         is_changed = await store.administer(self._name, arguments)

@@ -214,6 +214,16 @@ async def test_dynamic_cypher_needs_the_privileges_of_its_own_text(node):
     assert await rows_of(node, "MATCH (n) RETURN count(n)") == [[1]]
 
 
+async def test_an_embedded_client_that_is_no_admin_administers_nothing(node):
+    client = ClientInfo("shop", "1", is_admin=False)
+    with pytest.raises(Forbidden):
+        await node.execute_cypher("CREATE ROLE mine", client=client)
+    index = "CALL db.index.vector.createNodeIndex('v', 'A', 'v', 2, 'cosine')"
+    with pytest.raises(CypherError, match="needs the role admin"):
+        await node.execute_cypher(index, client=client)
+    await node.execute_cypher(index, client=await user_with(node, "INDEX ON DATABASE neo4j"))
+
+
 async def test_a_user_sees_only_its_own_account(node):
     ada = await user_with(node, "MATCH {*} ON GRAPH neo4j", "INDEX ON DATABASE neo4j")
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
+from cluster_core.common.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure
@@ -128,8 +129,11 @@ class ProcedureCall(Stage):
 
     async def _pages(self, invocation: _Invocation, arguments: list[Datum]) -> Pages:
         procedure = self.procedure
-        if procedure.admin and not invocation.store.client().is_admin:
-            raise argument_error(f"{procedure.name}() needs the role admin")
+        if procedure.admin or procedure.privilege == "index":
+            client = invocation.store.client()
+            # An embedding program may give a client no principal, and only say that it is no admin.
+            if not client.is_admin and (procedure.admin or client.principal is UNRESTRICTED):
+                raise argument_error(f"{procedure.name}() needs the role admin")
         first = invocation if procedure.takes_invocation else invocation.store
         output = procedure.body(first, *arguments)
         if not isinstance(output, AsyncGenerator):
