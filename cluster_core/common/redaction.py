@@ -24,6 +24,8 @@ _KEYWORD: Final = re.compile(
 
 def password_offset(text: str) -> int | None:
     """Return the offset from which ``text`` is secret, or None if it sets no password."""
+    if "password" not in text.casefold():  # the search would hold the event loop for 50 ms a MiB
+        return None
     found = _KEYWORD.search(text)
     return found and found.end()
 
