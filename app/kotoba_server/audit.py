@@ -40,15 +40,20 @@ class AuditLog:
     def __init__(self) -> None:
         self._refusals = _RateLimitedLog("refused")
         self._acts = _RateLimitedLog("administration")
+        self._acts_of_others = _RateLimitedLog("administration")
+        """Any user may change its password, and must not crowd out the lines of admins."""
         self._followers = _RateLimitedLog("following", 1, FOLLOWERS_WINDOW_S)
 
     def refused(self, scope: Scope, outcome: str, key_id: str = "") -> None:
         """Log a refused request; ``outcome`` is its error code."""
         self._refusals.write(scope, outcome, key_id)
 
-    def administered(self, scope: Scope, status: int, key_id: str, statement: str = "") -> None:
-        """Log an admin-only request and its response ``status``."""
-        lines = self._followers if scope["path"] == FOLLOWERS_PATH else self._acts
+    def administered(
+        self, scope: Scope, status: int, key_id: str, statement: str = "", *, is_admin: bool = True
+    ) -> None:
+        """Log an administrative request and its response ``status``."""
+        acts = self._acts if is_admin else self._acts_of_others
+        lines = self._followers if scope["path"] == FOLLOWERS_PATH else acts
         lines.write(scope, str(status), key_id, statement)
 
 

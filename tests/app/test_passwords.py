@@ -68,6 +68,18 @@ async def test_http_basic_is_authorized_by_privileges_and_audited_by_name(caplog
     assert "password" not in str([line["outcome"] for line in lines]) + caplog.text
 
 
+async def test_a_user_cannot_crowd_an_admin_out_of_the_audit_log(caplog, monkeypatch):
+    monkeypatch.setattr("kotoba_server.audit.LINES_MAX", 2)
+    monkeypatch.setattr("kotoba_server.audit.WINDOW_S", 3_600)
+    caplog.set_level(logging.INFO, "kotoba.audit")
+    async with as_ada() as (_, http):
+        own = {"statement": "EXPLAIN ALTER CURRENT USER SET PASSWORD FROM 'a' TO 'b'"}
+        for _ in range(3):
+            assert (await http.post("/v1/cypher", json=own)).status_code == 200
+        await http.post("/v1/cypher", json={"statement": "CREATE ROLE a"}, auth=("", KEY))
+    assert "CREATE ROLE a" in [vars(record).get("statement") for record in caplog.records]
+
+
 async def test_basic_credentials_are_refused_from_a_page_on_another_port():
     async with as_ada("editor") as (_, http):
         own = str(http.base_url).rstrip("/")

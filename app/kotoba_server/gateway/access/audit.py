@@ -47,7 +47,8 @@ class Auditor:
 
         async def send_and_note(message: Message) -> None:
             if message["type"] == "http.response.start":
-                self._log.administered(scope, message["status"], state["identity"].id)
+                identity, status = identity_of(scope), message["status"]
+                self._log.administered(scope, status, identity.id, is_admin=identity.is_admin)
             await send(message)
 
         return send_and_note
@@ -64,4 +65,4 @@ class Auditor:
             status = error.status
             raise
         finally:
-            self._log.administered(scope, status, identity.id, redacted)
+            self._log.administered(scope, status, identity.id, redacted, is_admin=identity.is_admin)
