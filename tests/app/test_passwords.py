@@ -144,6 +144,15 @@ async def test_a_new_password_ends_connections_and_websockets():
             await driver.execute_query("RETURN 1")
 
 
+async def test_the_longest_password_fits_a_first_message_in_escaped_json():
+    async with as_ada("reader") as (cluster, http):
+        password = "\N{KEY}" * 256
+        await cluster.node.users.alter_user("ada", within(60), password=password)
+        async with connect(f"ws://{http.base_url.netloc.decode()}/v1/events") as socket:
+            await socket.send(json.dumps({"user": "ada", "password": password}))
+            assert json.loads(await socket.recv())
+
+
 async def test_a_required_password_change_is_reported_as_neo4j_does():
     async with as_ada("admin", must_change_password=True) as (cluster, http):
         assert (await http.get("/v1/status")).json()["code"] == "password_change_required"

@@ -23,7 +23,8 @@ from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_res
 __all__ = ["close_reason", "serve_socket"]
 
 FIRST_MESSAGE_S: Final = 5.0
-FIRST_MESSAGE_BYTES_MAX: Final = 1_000
+FIRST_MESSAGE_BYTES_MAX: Final = 4_000
+"""Fits the longest password, of which JSON may escape each character as twelve."""
 LOOK_EVERY_S: Final = 0.25
 CLOSE_S: Final = 1.0
 """Bounds the wait for a stalled client to accept the close frame."""
