@@ -68,6 +68,18 @@ async def test_http_basic_is_authorized_by_privileges_and_audited_by_name(caplog
     assert "password" not in str([line["outcome"] for line in lines]) + caplog.text
 
 
+async def test_a_user_cannot_crowd_an_admin_out_of_the_audit_log(caplog, monkeypatch):
+    monkeypatch.setattr("kotoba_server.audit.LINES_MAX", 2)
+    monkeypatch.setattr("kotoba_server.audit.WINDOW_S", 3_600)
+    caplog.set_level(logging.INFO, "kotoba.audit")
+    async with as_ada() as (_, http):
+        own = {"statement": "EXPLAIN ALTER CURRENT USER SET PASSWORD FROM 'a' TO 'b'"}
+        for _ in range(3):
+            assert (await http.post("/v1/cypher", json=own)).status_code == 200
+        await http.post("/v1/cypher", json={"statement": "CREATE ROLE a"}, auth=("", KEY))
+    assert "CREATE ROLE a" in [vars(record).get("statement") for record in caplog.records]
+
+
 async def test_basic_credentials_are_refused_from_a_page_on_another_port():
     async with as_ada("editor") as (_, http):
         own = str(http.base_url).rstrip("/")
@@ -130,6 +142,15 @@ async def test_a_new_password_ends_connections_and_websockets():
             assert socket.close_code == 4401
         with pytest.raises(AuthError):
             await driver.execute_query("RETURN 1")
+
+
+async def test_the_longest_password_fits_a_first_message_in_escaped_json():
+    async with as_ada("reader") as (cluster, http):
+        password = "\N{KEY}" * 256
+        await cluster.node.users.alter_user("ada", within(60), password=password)
+        async with connect(f"ws://{http.base_url.netloc.decode()}/v1/events") as socket:
+            await socket.send(json.dumps({"user": "ada", "password": password}))
+            assert json.loads(await socket.recv())
 
 
 async def test_a_required_password_change_is_reported_as_neo4j_does():

@@ -14,12 +14,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.credentials import NO_ACCOUNTS
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId
+from cluster_core.common.versions import ACCOUNTS
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
@@ -174,10 +176,11 @@ class Primary:
         if self._require_followable(asked).id:
             return answer
         pin = pin_of(asked.follower)
+        answer = await self._with_credentials(asked, answer, deadline)
         await self._backups.pins.keep(pin, None, deadline)
         await self._others.catalog.catch_up(deadline)
         await self._old_standbys.admit(asked, pin, deadline)  # creations see the pin only now
-        return await self._with_catalog(answer, deadline)
+        return replace(answer, has_databases=bool(self._others.list()))
 
     async def _copy(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
@@ -214,21 +217,35 @@ class Primary:
         listed = self._listing.indexes(info.id, catalog, asked.after)
         indexes = [] if listed.digest == asked.indexes_digest else listed.indexes
         answer = replace(answer, upto=upto, indexes=indexes, indexes_digest=listed.digest)
-        return answer if info.id else await self._with_catalog(answer, deadline)
+        if info.id:
+            return answer
+        answer = await self._with_credentials(asked, answer, deadline)
+        return replace(answer, has_databases=bool(self._others.list()))
 
-    async def _with_catalog(self, answer: PrimaryResponse, deadline: float) -> PrimaryResponse:
+    async def _with_credentials(
+        self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
+    ) -> PrimaryResponse:
+        """A standby without users adopts keys only if one is a permanent admin key. Otherwise it
+        would stay open, or keep revoked keys, so it is refused.
+        """
         credentials = await self._credentials.read(deadline)
-        return replace(
-            answer,
-            api_keys=list(credentials.keys),
-            accounts=credentials.accounts,
-            has_databases=bool(self._others.list()),
-        )
+        has_key = any(key.is_permanent_admin for key in credentials.keys)
+        if asked.cluster_version < ACCOUNTS and not (has_key or credentials.is_open):
+            raise InvalidRequest(
+                "the standby's release has no users: upgrade all its servers, or give the primary "
+                "an admin key that does not expire"
+            )
+        return replace(answer, api_keys=list(credentials.keys), accounts=credentials.accounts)
 
     # At the leader of the meta group.
 
     async def _serve_change(self, peer: NodeId, body: bytes) -> StandbyState:
         asked = decode_asked(body)
+        loses_accounts = (
+            asked.what == "fence"
+            and asked.cluster_version < ACCOUNTS
+            and (await self._credentials.read(within(ASK_TIMEOUT_S))).accounts != NO_ACCOUNTS
+        )
 
         def changed(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
@@ -237,7 +254,9 @@ class Primary:
                 return self._handed_over(asked, standby_state, evaluation, draft)
             if asked.what == "fence":
                 self._old_standbys.require_fit(asked)
-                return _fenced(asked, standby_state, evaluation, draft, self._others.obstacle)
+                return _fenced(
+                    asked, standby_state, evaluation, draft, self._others.obstacle, loses_accounts
+                )
             if evaluation.mode.name == "restoring" and self._others.list():
                 raise Unavailable("the old cluster is being restored, and cannot be fenced yet")
             return _given_way(asked, standby_state, evaluation, draft)
@@ -275,6 +294,7 @@ def _fenced(
     evaluation: Evaluation,
     draft: Draft,
     obstacle: Callable[[Evaluation], str],
+    loses_accounts: bool,
 ) -> StandbyState:
     """Fence for a planned switchover. A refusal is recorded too, so that it cannot start later."""
     if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
@@ -284,6 +304,9 @@ def _fenced(
     if standby_state.state != "open":
         raise Unavailable(f"the source is still {standby_state.state}")
     new = StandbyState(other=asked.follower, switch=asked.switch)
+    if loses_accounts:  # as a standby, this cluster would drop what its new primary lacks
+        why = "the primary's users, roles and limited keys would be lost; upgrade the standby first"
+        return replace(new, refusal=why)
     if refusal := obstacle(evaluation):
         return replace(new, refusal=refusal)
     draft.enter(evaluation.mode.next("fenced"))
