@@ -191,3 +191,15 @@ async def test_use_is_authorized_over_http_and_cannot_leave_a_transaction(server
             begun = (await http.post("/cypher/transactions", json={}, auth=auth)).json()["id"]
             refused = await post(auth, f"USE shop {NAMES}", transaction=begun)
             assert "only one database" in refused["detail"]
+
+
+async def test_a_transaction_cannot_be_reached_through_the_path_of_another_database(server):
+    url, admin = f"http://{server[1]}/v1/databases", ("anybody", KEY)
+    async with httpx.AsyncClient(base_url=url, auth=admin) as http:
+        begun = (await http.post("/crm/cypher/transactions", json={})).json()["id"]
+        body = {"statement": NAMES, "transaction": begun}
+        assert (await http.post("/crm/cypher", json=body)).json()["rows"] == [["crm"]]
+        assert "only one database" in (await http.post("/shop/cypher", json=body)).json()["detail"]
+        for statement, status in (("SHOW DATABASES", 200), (NAMES, 422)):
+            response = await http.post("/system/cypher", json={"statement": statement})
+            assert response.status_code == status
