@@ -18,10 +18,11 @@ from cluster_core.cypher import engine
 from cluster_core.errors import NoLeader, NotFound, Terminated, TooLarge
 from cluster_core.graph.model.events import Change, ClusterEvent
 from cluster_core.storage import keys
+from cluster_core.txn.participant import Participant
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.search import play_searched
-from tests.simulation.schedules.steps import TWO_PARTITIONS, HeldUp, leading, settle
+from tests.simulation.schedules.steps import TWO_PARTITIONS, leading, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -121,22 +122,22 @@ def test_the_sweep_opens_a_database_to_recover_its_transaction_and_no_other():
         node = world.nodes[0]
         for partition in shop.partitions:
             await rows(leading(world, partition + 1)[0], "shop", TEXTS, count=1)
-        opened = [server.founded.databases.opened[shop.id] for server in world.nodes]
-        held = [HeldUp(database.executor._transactions, "_commit") for database in opened]
-        writing = asyncio.ensure_future(rows(node, "shop", "MATCH (t:Text) SET t.n = 1"))
-        await world.until(lambda: any(commit._begun.is_set() for commit in held), 5, "it commits")
-        await asyncio.sleep(0.2)
-        for server in world.nodes:
-            await server.crash()
-        with suppress(ProcessDied):
-            await writing
-        world.start_all()
-        await world.until_ready()
 
         def intents():
             replicas = (server.founded.host.replicas for server in world.nodes)
             return any(own[group].intents for own in replicas for group in shop.partitions.groups)
 
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Participant, "resolve", lambda *_, **__: asyncio.Event().wait())
+            writing = asyncio.ensure_future(rows(node, "shop", "MATCH (t:Text) SET t.n = 2"))
+            await world.until(intents, 5, "the transaction has prepared")
+            await asyncio.sleep(0.2)
+            for server in world.nodes:
+                await server.crash()
+        with suppress(ProcessDied):
+            await writing
+        world.start_all()
+        await world.until_ready()
         assert intents()
         await world.until(lambda: not intents(), 60, "the intents are resolved")
         assert all(idle.id not in server.founded.databases.opened for server in world.nodes)
