@@ -235,7 +235,11 @@ def test_every_error_response_is_a_problem_document(document: dict[str, Any]) ->
     for path, methods in document["paths"].items():
         for operation in methods.values():
             for status, response in operation["responses"].items():
-                if int(status) >= 300 and status != "304" and path not in ("/v1/health", "/readyz"):
+                if (
+                    int(status) >= 300
+                    and status != "304"
+                    and path not in ("/v1/health", "/v1/databases/{database}/health", "/readyz")
+                ):
                     assert response["content"] == {"application/problem+json": problem}
 
 
