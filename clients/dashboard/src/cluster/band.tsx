@@ -118,7 +118,9 @@ function Shares({ known: { members, partitions } }: { known: Cluster }) {
             <button type="button" class="bare" onClick={() => (shown.value = member)}>
               <span>
                 <b>{node_id}</b> {isGone ? `led ${lost.length}` : `leads ${led.length}`}
-                {i === 0 && !isGone && <span class="unit"> partitions</span>}
+                {i === 0 && !isGone && (
+                  <span class="unit">{led.length === 1 ? " partition" : " partitions"}</span>
+                )}
                 {taken.length > 0 && <em>, {taken.length} taken over</em>}
               </span>
               <Cells count={isGone ? lost.length : own.length} taken={taken.length} />

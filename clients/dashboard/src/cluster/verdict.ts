@@ -129,7 +129,9 @@ function calm({ members, partitions, status }: Cluster): string {
   if (moving)
     return `${all} ${count(moving, "partition")} ${moving === 1 ? "is" : "are"} on the way.`;
   const copies = Math.min(status.partitions.replication_factor, members.length);
-  return `${all} All ${partitions.length} partitions have a leader and ${count(copies, "replica")}.`;
+  const subject =
+    partitions.length === 1 ? "The partition has" : `All ${partitions.length} partitions have`;
+  return `${all} ${subject} a leader and ${count(copies, "replica")}.`;
 }
 
 function namesOf(members: readonly ListedMember[]): string[] {
