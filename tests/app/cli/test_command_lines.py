@@ -228,7 +228,7 @@ def test_the_help_lists_each_command_once_under_its_subject(
     sections = capsys.readouterr().out.partition("Data commands:")[2]
     listed = re.findall(r"^  (\w+)", sections, re.MULTILINE)
     assert sorted(listed) == sorted(typer.main.get_command(client_app).commands)
-    assert re.search(r"recovery commands:\n  backup +Create.*\n  backups +List", sections)
+    assert re.search(r"recovery commands:\n  backup +Back up.*\n  backups +List", sections)
 
 
 @pytest.mark.parametrize(
