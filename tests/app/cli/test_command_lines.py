@@ -82,7 +82,7 @@ def test_the_server_help_groups_the_options_by_subject(capsys: pytest.CaptureFix
     sections = dict(re.findall(r"(?m)^(\S.*):\n((?: .*\n)+)", capsys.readouterr().out))
     assert list(sections) == ["Commands", "Options", *Subject]
     common = re.findall(r"(?m)^  (--[\w-]+)", sections[Subject.COMMON])
-    assert len(common) == 12
+    assert len(common) == 13
     assert common[:2] == ["--node-id", "--address"]
     assert "--tick-ms" in sections[Subject.FAILURES]
 
