@@ -62,7 +62,8 @@ class Catalogue(NamedTuple):
         With ``database``, the chain has its parts. By default it ends where that database was last
         backed up, even if it was dropped since.
         """
-        newest = max((one.span.upto for one in self.backups), default=0)
+        having = (one for one in self.backups if database is None or database in one.databases)
+        newest = max((one.span.upto for one in having), default=0)
         for folder, why in self.damaged.items():
             if not self.backups or (as_of is None and time_of(folder) > newest):
                 raise BackupDamaged(f"the newest backup, {folder}, cannot be used: {why}")

@@ -89,6 +89,15 @@ def test_a_reused_name_does_not_continue_the_chain_of_its_predecessor(moment, en
     assert [part.span.upto for part in chain.backups] == ends
 
 
+def test_a_damaged_backup_that_may_be_the_last_of_a_database_is_not_passed_over():
+    later = [*HISTORY[:3], backup(None, 50, "neo4j")]
+    catalogue = Catalogue(later, [], {HISTORY[3].span.folder: "its hash does not match"})
+    with pytest.raises(BackupDamaged, match="cannot be used"):
+        catalogue.chain(None, "shop")
+    assert catalogue.chain(30, "shop").as_of == 30
+    assert catalogue.chain(None, "neo4j").as_of == 50
+
+
 def test_expiry_keeps_the_backups_that_the_databases_of_a_kept_increment_need():
     later = [*HISTORY, backup(None, 50, "neo4j"), backup(50, 60, "neo4j")]
     assert expired(later, 35) == []
