@@ -128,13 +128,10 @@ class ChainEnd(msgspec.Struct, array_like=True, frozen=True):
         return ({0: self.total} if self.total else {}) | self.others
 
     def continues(self, source: Source) -> bool:
-        """True if an increment of ``source`` can follow. Without the history of ``neo4j``, the
-        runner starts a new chain instead.
-        """
+        """True if an increment of ``source`` can follow."""
         database = source.info.id
-        if not database:
-            return bool(self.total)
-        return database in self.others and source.kept_since <= self.last.upto
+        is_saved = database in self.others if database else bool(self.total)
+        return is_saved and source.kept_since <= self.last.upto
 
 
 class BackupJob(msgspec.Struct, array_like=True, frozen=True):
@@ -213,7 +210,7 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
     ) -> BackupJob:
         """Fix the span and the parts of the current backup.
 
-        ``may_go_on`` says that the chain's history and its backups still exist.
+        ``may_go_on`` says that the chain's backups still exist, and that it continues a database.
         """
         backup, chain = self._current, self.chain
         if (after := backup.after) is not None:

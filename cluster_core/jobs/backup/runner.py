@@ -147,8 +147,7 @@ class BackupRunner:
             sources = self._sources(job, kept)
             if backup.after is not None:
                 _require_history(sources, backup.after)
-            kept_since = max((one.kept_since for one in sources if not one.info.id), default=0)
-            may_go_on = has_base and chain is not None and chain.last.upto >= kept_since
+            may_go_on = has_base and chain is not None and any(map(chain.continues, sources))
             return job.noted(detail=None).planned(
                 context.cluster_id, now, sources, may_go_on=may_go_on
             )

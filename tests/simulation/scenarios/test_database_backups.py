@@ -188,6 +188,24 @@ def test_a_bulk_load_into_one_database_neither_stops_the_others_nor_their_backup
     run(scenario)
 
 
+def test_a_restore_into_neo4j_leaves_no_gap_in_the_chain_of_the_others():
+    async def scenario(world):
+        site = await Site(world).start(shop=1)
+        await site.save()
+        await site.write("shop")
+        before, moment = await graph_of(world.nodes[0], "shop"), world.nodes[0].cluster.now()
+        await site.restore(source_database="shop", forget_keys=True)
+        await site.restored()
+        await site.write("neo4j")
+        await site.write("shop")
+        await site.save()
+        await site.restore(database="past", source_database="shop", as_of=moment)
+        await site.restored("past")
+        assert await graph_of(world.nodes[0], "past") == before
+
+    run(scenario)
+
+
 def test_a_pin_from_before_a_database_was_restored_keeps_history_in_all():
     async def scenario(world):
         site = await Site(world).start(shop=1)
