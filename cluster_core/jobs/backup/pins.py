@@ -298,6 +298,10 @@ class Pins:
             raise next((it for it in errors if isinstance(it, KotobaError)), late) from None
         return kept_since
 
+    async def hold_in(self, database: DatabaseInfo, deadline: float) -> None:
+        """Wait until the current pins are in effect in a database that may be newer than they."""
+        await self.hold(await self._meta.ask(_LIST, None, deadline), deadline, [database])
+
     async def _serve_hold(self, peer: NodeId, request: tuple[GroupId, Pinned]) -> Timestamp:
         group, wanted = request
         replica, evaluation = self._router.leading(group)

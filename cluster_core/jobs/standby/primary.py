@@ -171,9 +171,10 @@ class Primary:
     ) -> PrimaryResponse:
         """Pin history, so that all partitions keep it from the response's timestamp on.
 
-        The pin is older than the copy of any other database, and covers that too.
+        The pin is older than the copy of any other database, but a new one may not have it yet.
         """
-        if self._require_followable(asked).id:
+        if (info := self._require_followable(asked)).id:
+            await self._backups.pins.hold_in(info, deadline)
             return answer
         pin = pin_of(asked.follower)
         answer = await self._with_credentials(asked, answer, deadline)
