@@ -92,7 +92,7 @@ class _Mirror:
 
     def is_due(self) -> bool:
         is_mirror = self.table.applied().state in ("copying", "following")
-        return is_mirror and not (self.listed.is_restoring or self.is_quiet)
+        return is_mirror and not self.is_quiet
 
     async def run(self) -> None:
         await repeat(self.is_due, self._step, self._report)
@@ -210,7 +210,7 @@ class Mirrors:
         quiet = {
             database: mirror.listed.closed
             for database, mirror in self._mirrors.items()
-            if mirror.is_quiet and not (mirror.is_busy or mirror.listed.is_restoring)
+            if mirror.is_quiet and not mirror.is_busy
         }
 
         def advanced(cluster: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
@@ -239,5 +239,8 @@ class Mirrors:
 
 
 def _is_overtaken(listed: ListedDatabase, since: Timestamp) -> bool:
-    """True if the source was restored after the time that its mirror has, or is copying."""
-    return 0 < since < listed.begins
+    """True if the source is being restored, or was after the time that its mirror has or copies.
+
+    A restore or bulk load may take days, and a mirror that waited would let the pin expire.
+    """
+    return listed.is_restoring or 0 < since < listed.begins

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from cluster_core.jobs.backup.pins import Pins
+from cluster_core.jobs.standby import protocol
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import standby_databases as schedules
@@ -32,3 +34,13 @@ def test_a_standby_of_one_server_covers_all_databases(schedule) -> None:
 @pytest.mark.parametrize("schedule", SCHEDULES)
 def test_a_standby_cluster_covers_all_databases(schedule, seed: int) -> None:
     play(seed, in_pair(schedule), config=TWO_PARTITIONS)
+
+
+def test_a_database_is_followed_although_its_leader_is_late_to_adopt_the_pin(monkeypatch) -> None:
+    monkeypatch.setattr(Pins, "look", lambda self: None)
+    play(1, in_pair(schedules.follow_a_new_database), config=TWO_PARTITIONS, nodes=1)
+
+
+def test_an_unfinished_bulk_load_does_not_stall_the_standby(monkeypatch) -> None:
+    monkeypatch.setattr(protocol, "RENEW_EVERY_S", 1.0)
+    play(1, in_pair(schedules.follow_past_an_unfinished_load), config=TWO_PARTITIONS, nodes=1)

@@ -18,6 +18,7 @@ from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.status import FollowStatus
 from cluster_core.common.versions import DATABASES
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unreachable
+from cluster_core.jobs.standby import protocol
 from cluster_core.jobs.standby.protocol import decode_asked
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.pair import Pair
@@ -171,11 +172,40 @@ async def follow_a_restore(pair: Pair) -> None:
     await begin(pair)
     await create(first, "empty", 3)
     await all_caught_up(first, second)
+    pair.cut()  # so that the standby sees only the result
     await back_up_and_restore(first, "shop", ["empty", "clone"])
+    pair.cut(is_cut=False)
     await add(first, "empty", 50)
     await require_alike(first, second)
     assert await items(second, "empty") == [*range(12), 50]
     assert await items(second, "clone") == [*range(12)]
+
+
+async def follow_a_new_database(pair: Pair) -> None:
+    """A database is copied as soon as it exists, and written afterwards."""
+    first, second = pair.first, pair.second
+    await begin(pair)
+    await all_caught_up(first, second)
+    await create(first, "fresh")
+    await asyncio.sleep(3)
+    await add(first, "fresh", 1)
+    await require_alike(first, second)
+
+
+async def follow_past_an_unfinished_load(pair: Pair) -> None:
+    """A bulk load whose client has left holds back neither the standby's time nor its pin."""
+    first, second = pair.first, pair.second
+    await begin(pair)
+    await create(first, "empty")
+    await all_caught_up(first, second)
+    await insist(first, lambda cluster: cluster.database("empty").begin_load("first"))
+    await asyncio.sleep(protocol.RENEW_EVERY_S + 8)
+    (pin,) = await insist(first, KotobaCluster.pins)
+    assert pin.age_s < protocol.RENEW_EVERY_S + 5, "the pin will expire, and end the standby"
+    assert (await status(second)).lag_ms < 3_000
+    await insist(first, lambda cluster: cluster.database("empty").give_up_restore())
+    await add(first, "empty", 1)
+    await require_alike(first, second)
 
 
 async def follow_quiet_and_stalled_databases(pair: Pair) -> None:
