@@ -42,6 +42,7 @@ from tests.simulation.mutants import (
     of_standby,
     of_statements,
     of_strict_reads,
+    of_tenants,
     of_time,
     of_transactions,
     of_unique_keys,
@@ -94,6 +95,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_database_backups.MUTANTS,
     *of_standby.MUTANTS,
     *of_database_jobs.MUTANTS,
+    *of_tenants.MUTANTS,
     *of_backups.MUTANTS,
 )
 

@@ -127,7 +127,7 @@ MUTANTS = [
         area="Recovery",
         rule="every database is founded anew on the survivors",
         scenario=Everywhere(recovered_databases.lose_a_majority_of_all_databases, TWO_PARTITIONS),
-        checker="schedule",
+        checker="voters remember",
         within=3,
         quick=False,
     ),

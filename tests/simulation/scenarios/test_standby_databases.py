@@ -14,8 +14,8 @@ from tests.simulation.schedules.steps import TWO_PARTITIONS
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
 SCHEDULES = [
-    schedules.follow_changing_databases,
-    schedules.follow_a_restore,
+    pytest.param(schedules.follow_changing_databases, marks=pytest.mark.full),
+    pytest.param(schedules.follow_a_restore, marks=pytest.mark.full),
     schedules.follow_quiet_and_stalled_databases,
     schedules.switch_while_a_database_is_behind,
     schedules.cancel_a_switch,
