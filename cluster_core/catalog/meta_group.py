@@ -39,6 +39,7 @@ class MetaGroup:
     def __init__(self, router: Router, clock: HybridClock, config: ClusterConfig) -> None:
         self.database = router.database
         self._router = router.for_catalog()
+        self._view = router
         self._rpc = router.rpc
         self._clock = clock
         self._timeout_s = config.limits.timeout_ms / 1000
@@ -76,7 +77,7 @@ class MetaGroup:
     ) -> ResponseT:
         """Send a request to the group's leader and return its response.
 
-        Raises NoLeader or CutOff if certainly nothing was committed, OutcomeUnknown at
+        Raises NoLeader, CutOff or Unavailable if certainly nothing was committed, OutcomeUnknown at
         ``deadline``, or the leader's error.
         """
 
@@ -85,6 +86,8 @@ class MetaGroup:
 
         async def ask(node: NodeId) -> ResponseT:
             nonlocal may_decide
+            if self._view.is_dropped:  # the leader would refuse it until the deadline
+                raise self._view.closed_error()
             may_decide = True
             try:
                 return await self._rpc.call(node, method, request, deadline)

@@ -258,8 +258,7 @@ class ReplicationHost:
         self._withdrawn.pop(replica.group, None)
         self._retire(replica)
         replica.members = {}  # so that it sends no more messages
-        why = f"{self.node_id} has no replica of partition {replica.group - 1} any more"
-        self._close(replica, NoLeader(why))
+        self._close(replica, NoLeader(f"{self.node_id} has no replica of this partition any more"))
 
     def _close(self, replica: Replica, error: KotobaError) -> None:
         replica.close(error)

@@ -22,7 +22,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import GroupId, NodeId
-from cluster_core.errors import KotobaError, NoLeader, Unavailable
+from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
 from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
@@ -125,8 +125,8 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
 
     def _next_questions(self) -> dict[int, _Question]:
         """Schedule the next round, and return its questions for the caller to add one."""
-        if self._host.is_closed:
-            raise Unavailable(f"{self._router.node_id} is stopping")
+        if self._host.is_closed or self._router.is_dropped:
+            raise self._router.closed_error()
         if not self._waiting:
             loop = asyncio.get_running_loop()
             if (latest := self._latest) is None:
@@ -136,9 +136,9 @@ class QuorumRounds(ABC, Generic[_Question, _ResponseT]):
         return self._waiting
 
     def close(self) -> None:
-        stopping = Unavailable(f"{self._router.node_id} is stopping")
+        error = self._router.closed_error()
         for questions in [self._waiting, *(round_.questions for round_ in self._unsettled)]:
-            self._fail(questions, stopping)
+            self._fail(questions, error)
 
     def _begin(self) -> None:
         questions, self._waiting = self._waiting, {}

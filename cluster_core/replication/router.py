@@ -45,6 +45,9 @@ class Router:
     (:meth:`for_database`).
     """
 
+    is_dropped = False
+    """True once this view's database has been dropped."""
+
     def __init__(
         self,
         host: ReplicationHost,
@@ -105,15 +108,24 @@ class Router:
         """True if the server is stopping, or this view's database is gone."""
         return self.host.is_closed or not self._groups
 
+    def closed_error(self) -> Unavailable:
+        """The error for a request that ends because of a drop, or else a stop of this server."""
+        why = "the database was dropped" if self.is_dropped else f"{self.node_id} is stopping"
+        return Unavailable(why)
+
     def disconnect(self) -> None:
-        """Make this view refuse every group from now on."""
+        """Make the view of a dropped database refuse every group from now on."""
+        self.is_dropped = True
+        self._refuse_groups()
+
+    def _refuse_groups(self) -> None:
         if self._groups:
             self._groups = range(0)
             self.host.end_scope(self.partitions)
 
     async def close(self) -> None:
-        """Disconnect this view, and end the requests that peers have sent to it."""
-        self.disconnect()
+        """Refuse every group, and end the requests that peers have sent to this view."""
+        self._refuse_groups()
         if isinstance(self.rpc, DatabaseRpc):
             await self.rpc.close()
 
@@ -121,8 +133,13 @@ class Router:
         """The local leader of ``group`` and its evaluation, for this turn. Raises NoLeader."""
         replica = self._reachable.get(group)
         if replica is None or replica.evaluation is None:
-            raise NoLeader(f"{self.node_id} does not lead {title_of(group)}")
+            raise NoLeader(f"{self.node_id} does not lead {self._title(group)}")
         return replica, replica.evaluation
+
+    def _title(self, group: GroupId) -> str:
+        """Clients know the partitions of a database by their relative numbers."""
+        is_own = group in self.partitions.groups
+        return self.partitions.title_of(group) if is_own else title_of(group)
 
     def local_replicas(self) -> list[Replica]:
         """This server's replicas of :attr:`partitions`, in the order of their groups."""
@@ -148,6 +165,12 @@ class Router:
             return self.node_id if replica.evaluation is not None else None
         return replica.leader
 
+    def nodes_of(self, group: GroupId) -> Sequence[NodeId]:
+        """The servers that should have a replica of ``group``. Raises Unavailable after a drop."""
+        if self.is_dropped:
+            raise self.closed_error()
+        return self.tables[group].nodes
+
     def electorate(self, groups: Iterable[GroupId]) -> frozenset[NodeId]:
         """The servers that may have voters of ``groups``, by a possibly stale partition table."""
         nodes: frozenset[NodeId] = frozenset()
@@ -163,20 +186,20 @@ class Router:
     async def find_leader(self, group: GroupId, deadline: float) -> NodeId:
         """The ready leader of ``group``, waiting for an election if necessary.
 
-        Raises NoLeader, or Unavailable when this server stops.
+        Raises NoLeader, or Unavailable when this server stops or the database is dropped.
         """
         loop = asyncio.get_running_loop()
         while True:
-            if self.host.is_closed:
-                raise Unavailable(f"{self.node_id} is stopping")
+            if self.host.is_closed or not self._groups:
+                raise self.closed_error()
             if group not in self._groups:
-                raise Unavailable("the database has no such partition, or has been dropped")
+                raise Unavailable("the database has no such partition")
             node = self.ready_leader(group)
             if node is not None:
                 return node
             remaining = deadline - loop.time()
             if remaining <= 0:
-                raise NoLeader(f"no leader is known for {title_of(group)}")
+                raise NoLeader(f"no leader is known for {self._title(group)}")
             replica = self.host.replicas.get(group)
             if replica is None:
                 await self._ask_for_leader(group, deadline)

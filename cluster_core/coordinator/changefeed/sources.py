@@ -43,7 +43,7 @@ class Sources:
         leader = self._router.leader(group)
         if leader in peers:
             return leader
-        for node in self._router.tables[group].nodes:
+        for node in self._router.nodes_of(group):
             if node in peers:
                 return node
         raise NoLeader(f"no server with {self._router.partitions.title_of(group)} is reachable")

@@ -316,7 +316,7 @@ class Reads:
         """Another server with a replica, preferably the leader."""
         if leader := self._router.leader(group := group_of(partition)):
             return leader
-        nodes, peers = self._router.tables[group].nodes, self._router.rpc.peers
+        nodes, peers = self._router.nodes_of(group), self._router.rpc.peers
         return next((node for node in nodes if node in peers), nodes[0])
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:

@@ -73,7 +73,7 @@ from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_delegation import Delegator, RemoteReaders
 from cluster_core.coordinator.read.snapshot_responder import SnapshotResponder
 from cluster_core.coordinator.read.snapshot_runner import Outcome, SnapshotRunner
-from cluster_core.errors import KotobaError, NoLeader, Unavailable
+from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.scan.host import ReadPoint
@@ -193,11 +193,13 @@ class SnapshotRounds:
         finally:
             self._reading = None
             if self._readers:
-                self._fail(Unavailable(f"{self._router.node_id} is stopping"), math.inf)
+                self._fail(self._router.closed_error(), math.inf)
 
     def _choose_runner(self) -> NodeId | None:
         """The server to delegate to. In an outage, only its own rounds tell a server the cause."""
-        return None if self._remote.tickets or self._has_failed else self._delegator.choose()
+        if self._remote.tickets or self._has_failed or self._router.is_dropped:
+            return None
+        return self._delegator.choose()
 
     async def _run_round(self) -> None:
         """Run one round for the readers so far. They keep waiting if it can be retried."""

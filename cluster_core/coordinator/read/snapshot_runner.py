@@ -23,7 +23,7 @@ from cluster_core.coordinator.read.snapshot_responder import (
     RoundResponse,
     SnapshotResponder,
 )
-from cluster_core.errors import NoLeader, Refused, Unavailable
+from cluster_core.errors import NoLeader, Refused
 from cluster_core.replication.ack_barrier import HOLD_S_MAX
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
 from cluster_core.replication.router import Router
@@ -235,8 +235,8 @@ class SnapshotRunner:
         self, timestamp: Timestamp, hold_s: float, patience_s: float = PATIENCE_S
     ) -> tuple[_Round, _Verdict]:
         """Run round 1. On NoLeader or _Refused, its holds are released."""
-        if self._host.is_closed:
-            raise Unavailable(f"{self._router.node_id} is stopping")
+        if self._host.is_closed or self._router.is_dropped:
+            raise self._router.closed_error()
         self._numbers += 1
         round_ = _Round(self._numbers, timestamp)
         # Build the frames before raising the local clock. A frame that carried T to a server ahead
