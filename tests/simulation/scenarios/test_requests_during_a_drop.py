@@ -1,20 +1,33 @@
-"""Tests of the requests that are in flight while their database is dropped."""
+"""Tests of the requests and snapshots that are in flight while their database is dropped."""
 
 from __future__ import annotations
 
 import asyncio
+import gc
 import re
+import weakref
 from functools import partial
 
 import pytest
 
 from cluster_core.common.deadlines import within
+from cluster_core.coordinator.statements.execution import store
 from cluster_core.errors import KotobaError, NotFound, Unavailable
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode
+from cluster_core.replication.snapshots.staging import Staging
 from cluster_core.scan.plan import FindNodes
+from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.tenants import Tenant
 from tests.simulation.harness.world import play
-from tests.simulation.schedules.databases import group_numbers
-from tests.simulation.schedules.steps import TWO_PARTITIONS, settle, silence
+from tests.simulation.schedules.databases import (
+    ONE_PARTITION,
+    create,
+    finish,
+    group_numbers,
+    pause_rebalancing,
+    place,
+)
+from tests.simulation.schedules.steps import TWO_PARTITIONS, leading, settle, silence
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -125,3 +138,66 @@ def test_a_read_that_goes_on_after_the_drop_fails_even_if_its_groups_are_reused(
             await node.ask(read_late)
 
     play(2, scenario, nodes=1, config=TWO_PARTITIONS)
+
+
+def test_a_dropped_database_is_freed(monkeypatch):
+    monkeypatch.setattr(store.SnapshotStore, "wants_columns", lambda self, cost: True)
+
+    async def scenario(world):
+        await settle(world, 1)
+        (node,) = world.nodes
+
+        async def use(cluster):
+            database = cluster.node.databases.of(await cluster.create_database("shop"))
+            shop = cluster.database("shop")
+            await shop.execute_cypher(COUNTERS)
+            await shop.execute_cypher("CREATE FULLTEXT INDEX words FOR (c:Counter) ON EACH [c.t]")
+            await shop.execute_cypher("MATCH (c:Counter) RETURN sum(c.n)")
+            parts = database, database.router, *database.router.local_replicas()
+            return [weakref.ref(part) for part in parts]
+
+        references = await node.ask(use)
+        await node.ask(lambda c: c.drop_database("shop"))
+        await asyncio.sleep(70)
+        gc.collect()
+        assert [reference() for reference in references] == [None] * 3
+
+    play(3, scenario, nodes=1, config=TWO_PARTITIONS)
+
+
+@pytest.mark.parametrize("step", ["verify", "replace"])
+def test_a_snapshot_that_is_being_installed_does_not_outlive_the_drop(step, monkeypatch):
+    async def scenario(world):
+        watch, tenant = Watch(world), Tenant(world, "shop")
+        await settle(world, 1)
+        via, begun, go_on = world.nodes[0], asyncio.Event(), asyncio.Event()
+        original = getattr(Staging, step)
+
+        async def held(*args, **kwargs):
+            begun.set()
+            while not go_on.is_set():  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+            return await original(*args, **kwargs)
+
+        with group_numbers(world, 1):
+            await pause_rebalancing(via)
+            await tenant.create()
+            info = via.founded.database_catalog.find("shop")
+            (group,) = info.partitions.groups
+            while leading(world, group)[1].log.first_index() < 10:
+                await tenant.write(via)
+            monkeypatch.setattr(Staging, step, held)
+            holders = via.founded.tables[group].nodes
+            by_need = sorted(world.nodes, key=lambda node: node.founded.node_id in holders)
+            await place(via, info, by_need[:3])
+            await world.until(begun.is_set, 10, "the snapshot has arrived")
+            await tenant.drop()
+            await asyncio.sleep(2)
+            with pytest.raises(Unavailable, match="no partition numbers are free"):
+                await create(via, "shop")
+            go_on.set()
+            await tenant.create()
+            await tenant.write(by_need[0])
+            await finish(world, watch, tenant)
+
+    play(4, scenario, nodes=4, config=ONE_PARTITION)
