@@ -13,7 +13,6 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.statements.execution import store
-from cluster_core.errors import Unavailable
 from tests.cluster_core.single_node import single_node
 
 SUM = "MATCH (i:Item) RETURN sum(i.n)"
@@ -136,9 +135,7 @@ async def test_large_records_shorten_only_the_batches_of_statements_that_read_th
     assert batches == sizes
 
 
-async def test_damage_under_a_stream_ends_it_with_an_error_and_not_with_wrong_rows(
-    node, monkeypatch
-) -> None:
+async def test_damage_under_a_stream_changes_no_row(node, monkeypatch) -> None:
     monkeypatch.setattr(builder, "_batch_rows", lambda _: 500)
     monkeypatch.setattr("cluster_core.cypher.runtime.result.PART_BYTES", 1_000)
     await node.execute_cypher("UNWIND range(1, 3000) AS n CREATE (:Item {v: range(n, n + 40)})")
@@ -147,7 +144,10 @@ async def test_damage_under_a_stream_ends_it_with_an_error_and_not_with_wrong_ro
     cached = cache_of(node).latest
     cached.file._file.content.clear()
     cached.shrink(0)
-    with pytest.raises(Unavailable, match="damaged"):  # noqa: PT012
-        while part.rest is not None:
-            part = await part.rest.next()
-    assert sorted((await node.execute_cypher(statement)).rows) == [[n] for n in range(1, 3001)]
+    rows = list(part.rows)
+    while part.rest is not None:
+        part = await part.rest.next()
+        rows += part.rows
+    assert cached.file.is_damaged
+    assert sorted(rows) == [[n] for n in range(1, 3001)]
+    assert sorted((await node.execute_cypher(statement)).rows) == sorted(rows)
