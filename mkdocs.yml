@@ -68,6 +68,7 @@ nav:
       - internals/column-cache.md
       - internals/search.md
       - internals/membership.md
+      - internals/databases.md
       - internals/jobs.md
       - internals/formats.md
       - internals/testing.md

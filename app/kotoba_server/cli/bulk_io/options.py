@@ -158,7 +158,7 @@ class ImportOptions:
     ] = field(default_factory=list)
     initial: Annotated[
         bool,
-        Option("--bulk", help="Bulk load into an empty cluster; see above."),
+        Option("--bulk", help="Bulk load into an empty database; see above."),
     ] = False
     update: Annotated[
         bool,

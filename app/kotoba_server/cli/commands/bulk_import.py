@@ -268,7 +268,7 @@ class _Keys(NamedTuple):
 
 def _keys(options: ImportOptions) -> _Keys:
     if options.update and options.initial:
-        raise Misused("use --bulk for an empty cluster, or --update for one with data")
+        raise Misused("use --bulk for an empty database, or --update for one with data")
     if not options.update and (options.node_keys or options.edge_keys):
         raise Misused("--node-key and --edge-key go with --update")
     if options.missing_labels and not options.create_missing_nodes:
