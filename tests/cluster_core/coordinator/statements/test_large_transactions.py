@@ -175,7 +175,7 @@ async def test_a_refusal_names_its_setting_and_a_statement_that_works(name, limi
     given = {"text": "x" * 200}
     async with started(limits=LimitConfig(), **{name: limit}) as cluster:
         with pytest.raises(TooLarge, match=name) as refusal:
-            await cluster.execute_cypher("UNWIND range(1, 400) AS i CREATE ({s: $text})", given)
+            await cluster.execute_cypher("UNWIND range(1, 1500) AS i CREATE ({s: $text})", given)
         (advised,) = re.findall("`(.*)`", refusal.value.detail)
         with pytest.raises(TooLarge, match=f"smaller batches.*{name}"):
             await cluster.execute_cypher(f"{advised} OF 1500 ROWS", given)
