@@ -34,7 +34,7 @@ def test_a_backup_is_restored_to_a_point_in_time_and_replicated(tmp_path: Path) 
         wait_until_ready([shell.ports[8080]])
         play(session(BACKUP), shell)
         assert "every 1 min, a full one every 24 h" in " ".join(shell.do("kotoba backups").split())
-        listing, verify, expire = map(here, typed_in(BACKUP))
+        _, listing, verify, expire = map(here, typed_in(BACKUP))
         *_, newest = MOMENT.findall(shell.do(listing))
         shell.do(expire)
         assert "2 nodes" in shell.do(MOMENT.sub(newest, verify))
@@ -65,8 +65,28 @@ def fail_over_to_a_standby(shell: Shell) -> None:
     shell.do(f"{standby} promote")
 
 
+def test_one_database_is_backed_up_restored_and_cloned(tmp_path: Path) -> None:
+    backup = typed_in(BACKUP)[0].replace("/var/backups/shop", str(tmp_path / "backups"))
+    restores = [it.replace("/var", str(tmp_path)) for it in typed_in(RESTORE)[:3]]
+    options = {"partition_count": 2, "backup_targets": tmp_path / "backups"}
+    (tmp_path / "backups").mkdir()
+    with LocalCluster(1, options=options) as cluster, Shell(tmp_path, {}) as shell:
+        cluster.wait_ready(COMMAND_S)
+        shell.do(f"export KOTOBA_URL={cluster.urls[0]}")
+        shell.do("kotoba databases create shop && kotoba databases create stock")
+        shell.do("kotoba -d shop cypher 'CREATE (:Order)'")
+        shell.do(backup)
+        shell.do("before=$(date -u +%FT%T.%3NZ)")
+        shell.do("kotoba -d shop cypher 'CREATE (:Order)'")
+        shell.do(backup)
+        shell.do("kotoba databases drop shop --yes")
+        opened = [re.findall(r"opened with (\d+) node", shell.do(it)) for it in restores]
+        assert opened == [["2"], ["1"], ["2"]]
+        assert "large online 16" in " ".join(shell.do("kotoba databases").split())
+
+
 def test_a_stuck_restore_is_forced_and_aborted(tmp_path: Path) -> None:
-    look, force, give_up = typed_in(RESTORE)
+    *_, look, force, give_up = typed_in(RESTORE)
     options = {"partition_count": 4, "backup_targets": tmp_path / "backups"}
     (tmp_path / "backups").mkdir()
     with (
