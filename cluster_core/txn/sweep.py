@@ -17,7 +17,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.supervision import report_failure
-from cluster_core.common.types import GroupId, Timestamp
+from cluster_core.common.types import META_GROUP, GroupId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
@@ -76,9 +76,9 @@ class Sweep:
 
     def _led(self) -> list[Replica]:
         return [
-            one
-            for one in self._router.host.replicas.values()
-            if one.group and one.evaluation is not None
+            replica
+            for group, replica in self._router.host.replicas.items()
+            if group != META_GROUP and replica.evaluation is not None
         ]
 
     async def _recover_forever(self) -> None:

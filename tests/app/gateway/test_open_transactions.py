@@ -96,11 +96,11 @@ async def test_a_transaction_beyond_the_limit_of_a_key_is_audited(admin, caplog,
 
 
 def test_requests_do_not_overlap_and_a_key_has_a_limit():
-    transactions = OpenTransactions(FakeDatabase(LimitConfig(key_reads_max=1)))
-    client = ClientInfo("shop", "1")
-    tx = transactions.begin(client, None)
+    database = FakeDatabase(LimitConfig(key_reads_max=1))
+    transactions, client = OpenTransactions(database), ClientInfo("shop", "1")
+    tx = transactions.begin(database, client, None)
     with pytest.raises(RateLimited):
-        transactions.begin(client, None)
+        transactions.begin(database, client, None)
     with transactions.using(tx, client), pytest.raises(InvalidRequest):
         transactions.using(tx, client).__enter__()
     with pytest.raises(NotFound):

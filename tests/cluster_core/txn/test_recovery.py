@@ -55,9 +55,9 @@ async def until(condition: Callable[[], bool]) -> None:
 async def test_no_group_waits_for_another(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    swept = dict.fromkeys(cluster.node.host.replicas, 0)
-    for group, replica in cluster.node.host.replicas.items():
-        (intent,) = intents(1, group)
+    swept = {replica.group: 0 for replica in partitions(cluster)}
+    for replica in partitions(cluster):
+        (intent,) = intents(1, replica.group)
         replica.intents.add(
             decode_stored_intent(encode_intent(intent)), asyncio.get_running_loop().time()
         )
