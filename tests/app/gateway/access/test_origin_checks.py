@@ -129,5 +129,6 @@ async def test_get_requests_have_no_side_effects(
     assert len(effects) >= 6
     for name in effects:
         monkeypatch.delattr(FakeDatabase, name)
-    answer = await client.get(path.format(cid=cid_text(digest_of("a")), partition=1, name="a"))
+    values = {"cid": cid_text(digest_of("a")), "partition": 1, "name": "a", "database": "neo4j"}
+    answer = await client.get(path.format_map(values))
     assert answer.status_code < 500
