@@ -63,6 +63,8 @@ def backup(
         raise Misused("--after goes without --full and --every")
     if full_every is not None and every is None:
         raise Misused("--full-every goes with --every")
+    if databases is None and context.find_root().params.get("database"):
+        raise Misused("--database does not limit a backup; use --databases NAME,... for that")
     body: dict[str, object] = {
         "target": target,
         "full": full,

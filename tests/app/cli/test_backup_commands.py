@@ -155,6 +155,7 @@ def test_waiting_for_a_backup_continues_without_a_leader(kotoba: Kotoba) -> None
     no_leader = {"type": "/", "title": "", "status": 503, "detail": "soon", "code": "no_leader"}
     answers = [respx.MockResponse(503, json=no_leader), respx.MockResponse(json={"jobs": [job()]})]
     respx.get(BACKUPS).side_effect = answers
+    respx.get(path="/v1/databases").respond(404, json={"code": "not_found", "detail": "old"})
     code, said = kotoba("backup", "/var/backups")
     assert (code, "1,000 rows, 87.9 KiB, in /var/backups" in said) == (0, True), said
 

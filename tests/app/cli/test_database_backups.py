@@ -50,7 +50,7 @@ def test_a_database_is_imported_backed_up_cloned_and_restored_after_a_drop(tmp_p
         shop = graph("shop")
         assert graph("neo4j") == []
 
-        kotoba(f"backup {target}")
+        assert "gets all 3 databases: neo4j, shop, stock" in kotoba(f"backup {target}")
         assert json.loads(kotoba(f"verify {target} --json"))["nodes"] == 6
         assert json.loads(kotoba(f"--database Shop verify {target} --json"))["nodes"] == 3
         rows = kotoba(f"--database stock backups {target} --rows last").splitlines()

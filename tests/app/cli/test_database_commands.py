@@ -56,6 +56,7 @@ def test_only_the_option_limits_a_key_wherever_it_stands(paths, respx_mock, monk
         ("-d", "", "indexes"),
         ("-d", "shop", "-d", "crm", "indexes"),
         ("-d", "shop", "standby", "promote"),
+        ("-d", "shop", "backup", "/var/backups"),
         ("databases", "drop", "shop/nodes", "--yes"),
         ("cypher", ":use ../keys"),
     ],

@@ -23,6 +23,7 @@ __all__ = ["back_up", "seconds_of", "show_jobs", "stop_job"]
 
 _PATH: Final = "/v1/backups"
 _UNITS_S: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+_NAMES_SHOWN_MAX: Final = 10
 
 LOOK_EVERY_S: Final = 0.25
 PATIENCE_S: Final = 60.0
@@ -60,10 +61,21 @@ def back_up(url: str, body: _Json, *, wait: bool, as_json: bool) -> None:
     print(_result(job, backup) if wait else f"it is accepted, and {_GOES_ON}")
     if chosen := job.get("databases"):
         print(f"this target gets only {', '.join(chosen)}; --databases '*' selects all")
+    elif len(names := _online_databases(url)) > 1:
+        listed = f": {', '.join(names)}" * (len(names) <= _NAMES_SHOWN_MAX)
+        print(f"this target gets all {len(names):,} databases{listed}")
     if job["every_s"]:
         print(f"job {job['id']}: {_schedule(job)}, until kotoba backups --stop {job['id']}")
     if job["doubt"]:
         print(f"but {job['doubt']}", file=sys.stderr)
+
+
+def _online_databases(url: str) -> list[str]:
+    try:
+        listed = request(url, "GET", "/v1/databases")["databases"]
+    except CommandFailed:  # an older server lacks the route, and the backup stands anyway
+        return []
+    return [database["name"] for database in listed if database["state"] == "online"]
 
 
 def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Json]:
