@@ -30,7 +30,7 @@ from cluster_core.common import versions
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
-from cluster_core.errors import InvalidRequest, KotobaError, TooLarge, Unavailable
+from cluster_core.errors import InvalidRequest, KotobaError, ReadOnly, TooLarge, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import Codec, Method
 from cluster_core.replication.router import confirm
@@ -247,6 +247,7 @@ class CredentialTable:
         before = self._newest(evaluation)
         try:
             result, after = change(before)
+            _require_borrowed_unchanged(evaluation, before.accounts, after.accounts)
         except KotobaError:
             await confirm(replica)
             raise
@@ -309,6 +310,22 @@ def _require_allowed(before: Credentials, after: Credentials) -> None:
         raise TooLarge(
             f"Users, roles and grants may take at most {ACCOUNTS_BYTES_MAX} bytes; drop some",
             limit=ACCOUNTS_BYTES_MAX,
+        )
+
+
+def _require_borrowed_unchanged(evaluation: Evaluation, before: Accounts, after: Accounts) -> None:
+    """Refuse a change that a standby's next poll of its primary would undo."""
+    mode = evaluation.mode
+    if mode.name != "following":
+        return
+    old, new = before.by_label(), after.by_label()
+    borrowed = (evaluation.plain(_BORROWED_KEY) or b"").decode().split()
+    if any(old.get(label) != new.get(label) for label in borrowed):
+        raise ReadOnly(
+            f"this cluster is a standby of {mode.source or 'another'}, and mirrors its users, "
+            "roles and limited keys; change them there",
+            mode=mode.name,
+            source=mode.source,
         )
 
 

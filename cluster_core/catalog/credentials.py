@@ -136,6 +136,13 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     def roles_by_name(self) -> dict[str, UserRole]:
         return BUILT_IN_ROLES | {role.name: role for role in self.roles}
 
+    def by_label(self) -> dict[str, LimitedKey | User | UserRole]:
+        return {
+            **{_limited_label(limited): limited for limited in self.limited_keys},
+            **{_user_label(user): user for user in self.users},
+            **{_role_label(role): role for role in self.roles},
+        }
+
 
 NO_ACCOUNTS: Final = Accounts()
 
@@ -160,13 +167,7 @@ class Credentials(msgspec.Struct, array_like=True, frozen=True):
 
     def labels(self) -> list[str]:
         """Return a distinct word for each key, user and stored role."""
-        accounts = self.accounts
-        return [
-            *map(_key_label, self.keys),
-            *map(_limited_label, accounts.limited_keys),
-            *map(_user_label, accounts.users),
-            *map(_role_label, accounts.roles),
-        ]
+        return [*map(_key_label, self.keys), *self.accounts.by_label()]
 
     def overlaid(self, others: Credentials, dropping: Iterable[str] = ()) -> Credentials:
         """Return these without the labels ``dropping``, plus ``others``, which win a conflict."""

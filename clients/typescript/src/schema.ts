@@ -9770,7 +9770,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            /** @description `read_only`: Read-only */
             403: {
                 headers: {
                     [name: string]: unknown;

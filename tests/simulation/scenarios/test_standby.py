@@ -177,6 +177,14 @@ def test_users_roles_and_limited_keys_are_replicated_and_revoked() -> None:
         await caught_up(pair.first, pair.second)
         assert (await users.log_in(follower, "ada")).may("read", "neo4j")
         assert set(follower.cluster.authenticate_key(shop).privileges) == {"shop"}
+        await users.create(follower, "local", "reader")
+        await users.administer(follower, Users.drop_user, "local")
+        with pytest.raises(ReadOnly, match="change them there"):
+            await users.administer(follower, Users.drop_user, "ada")
+        with pytest.raises(ReadOnly, match="change them there"):
+            await users.administer(follower, Users.revoke_roles, ["reader"], ["ada"])
+        with pytest.raises(ReadOnly, match="change them there"):
+            await follower.ask(lambda cluster: cluster.revoke_key(key.id))
         await users.administer(source, Users.drop_user, "ada")
         await source.ask(lambda cluster: cluster.revoke_key(key.id))
         await caught_up(pair.first, pair.second)

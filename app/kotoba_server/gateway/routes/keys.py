@@ -77,7 +77,7 @@ async def get_keys(database: ServedCluster) -> Response:
     "/v1/keys/{id}",
     summary="Revoke an API key",
     response_model=schemas.Key,
-    responses=problems("invalid_request", "not_found", "storage_full", *UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", "read_only", "storage_full", *UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def revoke_key(
