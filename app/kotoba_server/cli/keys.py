@@ -48,14 +48,17 @@ def _keys_create(
       kotoba --key-file shop.key status
       kotoba keys create tenant --role writer --database shop --database crm
 
-    --database limits the key to those databases; KOTOBA_DATABASE does not.
+    --database, or else KOTOBA_DATABASE, limits the key to those databases.
 
     In a cluster without users, the first key must be an admin's; from then on every client needs
     credentials.
     """
     from kotoba_server.cli.commands.keys import create
+    from kotoba_server.cli.connection.database import database
 
-    create(context.obj, name, role, expires, context.find_root().params["database"] or [])
+    chosen = database()
+    databases = context.find_root().params["database"] or ([chosen] if chosen else [])
+    create(context.obj, name, role, expires, databases)
 
 
 @keys_app.command("list")

@@ -41,12 +41,13 @@ def test_the_option_beats_the_variable_and_without_either_paths_are_unchanged(pa
     ]
 
 
-def test_only_the_option_limits_a_key_wherever_it_stands(paths, respx_mock, monkeypatch):
-    monkeypatch.setenv("KOTOBA_DATABASE", "crm")
+def test_the_option_or_else_the_variable_limits_a_key(paths, respx_mock, monkeypatch):
     create = ("keys", "create", "app", "--role", "reader")
+    assert kotoba(*create) == 0
+    monkeypatch.setenv("KOTOBA_DATABASE", "crm")
     assert kotoba(*create) == kotoba("--database", "shop", *create) == 0
     limits = [json.loads(call.request.content).get("databases") for call in respx_mock.calls]
-    assert limits == [None, ["shop"]]
+    assert limits == [None, ["crm"], ["shop"]]
 
 
 @pytest.mark.parametrize(
