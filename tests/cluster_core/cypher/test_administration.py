@@ -265,6 +265,21 @@ def test_a_syntax_error_quotes_no_password(statement):
     assert "#" not in caught.value.detail
 
 
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [
+        ("CREATE USER {} SET PASSWORD $p", "ann-lee"),
+        ("GRANT ROLE reader TO {}", "ann.lee"),
+        ("CREATE DATABASE {}", "my-db"),
+        ("GRANT ACCESS ON DATABASE {} TO clerk", "shop.2024"),
+    ],
+)
+def test_a_name_with_punctuation_needs_backticks(command, name):
+    parse(command.format(f"`{name}`"))
+    with pytest.raises(CypherError, match="needs backticks"):
+        parse(command.format(name))
+
+
 def test_redaction_removes_passwords_and_nothing_else():
     for before in (
         "set\npassword",
