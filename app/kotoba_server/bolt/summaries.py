@@ -82,7 +82,10 @@ def routing_table(
     listed = [{"role": role, "addresses": addresses} for role, addresses in roles.items()]
     ttl = ROUTING_TTL_S if database else HOME_ROUTING_TTL_S
     name = database or (None if driver in _KEEP_UNNAMED_TABLES else home)
-    return {"rt": {"ttl": ttl, "db": name, "servers": listed}}
+    table = {"ttl": ttl, "db": name, "servers": listed}
+    if name is None and driver == "neo4j-python":
+        del table["db"]  # it then files the table under its session's name: None, or ""
+    return {"rt": table}
 
 
 def bookmark_of(session: Timestamp) -> str:

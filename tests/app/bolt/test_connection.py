@@ -499,7 +499,7 @@ async def test_the_routing_table_names_the_requested_database(port, name):
 @pytest.mark.parametrize(
     ("agents", "home"),
     [
-        ({"user_agent": "shop/1", "bolt_agent": {"product": "neo4j-python/6.0.0"}}, None),
+        ({"user_agent": "shop/1", "bolt_agent": {"product": "neo4j-python/6.0.0"}}, "absent"),
         ({"user_agent": "neo4j-javascript/4.4.11"}, None),
         ({"user_agent": "shop/1", "bolt_agent": {"product": "neo4j-java/5.28.0"}}, "neo4j"),
         ({"user_agent": 7, "bolt_agent": []}, "neo4j"),
@@ -509,7 +509,7 @@ async def test_the_home_database_is_named_only_to_drivers_that_need_the_name(por
     wire = await port.stranger()
     assert await wire.ask((HELLO, agents), greeting("reader")[1]) == [OK, OK]
     wire.say((ROUTE, {}, [], {}))
-    assert (await wire.next())[1]["rt"]["db"] == home
+    assert (await wire.next())[1]["rt"].get("db", "absent") == home
 
 
 @pytest.mark.parametrize(("minor", "has_statuses"), [(4, False), (6, True)])

@@ -203,3 +203,11 @@ async def test_a_transaction_cannot_be_reached_through_the_path_of_another_datab
         for statement, status in (("SHOW DATABASES", 200), (NAMES, 422)):
             response = await http.post("/system/cypher", json={"statement": statement})
             assert response.status_code == status
+
+
+@pytest.mark.parametrize("scheme", ["bolt", "neo4j"])
+async def test_an_empty_name_means_the_home_database(server, scheme):
+    async with connect(server, "ada", scheme=scheme) as driver:
+        for database in ("", None, ""):
+            async with driver.session(database=database) as session:
+                assert await (await session.run(NAMES)).value() == ["shop"]
