@@ -4,6 +4,9 @@ import json
 
 import pytest
 
+from cluster_core.common.principals import Principal
+from cluster_core.cypher.requirements import Requirements
+from cluster_core.errors import Forbidden
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.connection.database import use_database
@@ -91,3 +94,12 @@ def test_a_transaction_stays_in_its_database(paths):
         "POST /v1/databases/shop/cypher/transactions",
         "DELETE /v1/databases/shop/cypher/transactions/1",
     ]
+
+
+def test_a_refusal_for_the_default_database_suggests_the_option(respx_mock, capsys):
+    with pytest.raises(Forbidden) as refusal:
+        Requirements().authorize(Principal("ada", "user:ada", is_user=True), "neo4j")
+    problem = {"code": "forbidden", "detail": refusal.value.detail}
+    respx_mock.route().respond(403, json=problem)
+    assert kotoba("cypher", "RETURN 1") == 1
+    assert "--database NAME" in capsys.readouterr().err

@@ -120,11 +120,14 @@ def failure_line(error: KotobaError) -> str:
         f"{problem.code or 'not a kotoba response'}: {problem.detail}"
         + (f" ({where})" if where else "")
         + (f" (retry in {error.retry_after_s:g} s)" if error.retry_after_s else "")
-        + _advice(problem.code)
+        + _advice(problem.code, problem.detail)
     )
 
 
-def _advice(code: str) -> str:
+def _advice(code: str, detail: str) -> str:
+    lacks_default = "access on database neo4j," in detail.lower().replace("`", "")
+    if code == "forbidden" and lacks_default and database() is None:
+        return "; choose another with --database NAME, also if that is your home database"
     if code in ("unauthorized", "forbidden") and "user" in credentials():
         return ""  # the hints are about keys
     return _ADVICE.get(code, "")
