@@ -64,7 +64,9 @@ def test_a_database_is_imported_backed_up_cloned_and_restored_after_a_drop(tmp_p
 
         httpx.delete(f"{url}/v1/databases/shop", timeout=60).raise_for_status()
         assert "gets only copy, stock" in kotoba(f"backup {target} --databases stock,copy")
-        assert "shop, until" in kotoba(f"backups {target}")
+        listing = kotoba(f"backups {target}")
+        assert "shop, until" in listing
+        assert "can be restored, except" in listing
         kotoba(f"--database shop restore {target}")
         assert graph("shop") == shop
 

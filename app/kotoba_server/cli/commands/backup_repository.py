@@ -81,6 +81,12 @@ def _notices(
     repository: BackupRepository, found: Catalogue, orphans: list[Manifest]
 ) -> list[Notice]:
     notices = [Notice("every moment of these can be restored", "green")]
+    if any(backup.parts for backup in found.backups):
+        text = (
+            "every moment of these can be restored, except for the whole cluster between two "
+            "backups where a database was dropped, reloaded or left out"
+        )
+        notices = [Notice(text, "green")]
     if len(orphans) == len(found.backups):
         notices = [Notice(f"{repository.target.url} has nothing that can be restored", "yellow")]
     notices += [Notice(f"in {folder}, {why}", "red") for folder, why in found.damaged.items()]
