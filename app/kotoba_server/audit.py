@@ -49,12 +49,22 @@ class AuditLog:
         self._refusals.write(scope, outcome, key_id)
 
     def administered(
-        self, scope: Scope, status: int, key_id: str, statement: str = "", *, is_admin: bool = True
+        self,
+        scope: Scope,
+        status: int,
+        key_id: str,
+        statement: str = "",
+        *,
+        names: str = "",
+        is_admin: bool = True,
     ) -> None:
-        """Log an administrative request and its response ``status``."""
+        """Log an administrative request and its response ``status``.
+
+        ``names`` has the users, roles and databases that neither path nor statement shows.
+        """
         acts = self._acts if is_admin else self._acts_of_others
         lines = self._followers if scope["path"] == FOLLOWERS_PATH else acts
-        lines.write(scope, str(status), key_id, statement)
+        lines.write(scope, str(status), key_id, statement, names)
 
 
 class _RateLimitedLog:
@@ -68,7 +78,9 @@ class _RateLimitedLog:
         self._lines = 0
         self._left_out: Counter[str] = Counter()
 
-    def write(self, scope: Scope, outcome: str, key_id: str, statement: str = "") -> None:
+    def write(
+        self, scope: Scope, outcome: str, key_id: str, statement: str = "", names: str = ""
+    ) -> None:
         if self._lines >= (self._lines_max or LINES_MAX):
             self._left_out[outcome] += 1
             return
@@ -91,6 +103,8 @@ class _RateLimitedLog:
         }
         if statement:
             fields["statement"] = _escaped(statement)
+        if names:
+            fields["names"] = _escaped(names)
         _log.info(self._event, extra=fields)
 
     def _end_window(self) -> None:

@@ -7,6 +7,7 @@ no part of an enclosing transaction. Its program is not cached, because it may h
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import Final
 
 from cluster_core.common.activity import SYSTEM_DATABASE
 from cluster_core.common.principals import UNRESTRICTED, Principal
@@ -14,12 +15,15 @@ from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.parser.clauses import Administration, Item, Projection, Query
+from cluster_core.cypher.parser.expressions import ListOf, Parameter
 from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
 from cluster_core.cypher.statements import Access, PlanStep, Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 
 __all__ = ["AdministrationProgram"]
+
+_NAMING: Final = frozenset(("name", "new_name", "copy_of", "home", "roles", "users", "databases"))
 
 
 class AdministrationProgram:
@@ -39,7 +43,11 @@ class AdministrationProgram:
         if self._arguments.requirements.privileges != ("access",):
             raise syntax_error("UnexpectedSyntax", "OPTIONS cannot read the graph", command.start)
         is_own = command.name == OWN_PASSWORD
-        self.requirements = Requirements(() if is_own else (ADMIN,), command=command.name)
+        self.requirements = Requirements(
+            () if is_own else (ADMIN,),
+            command=command.name,
+            name_parameters=_name_parameters(command),
+        )
 
     async def run(
         self,
@@ -70,3 +78,15 @@ class AdministrationProgram:
             plan=plan,
             system_updates=int(is_changed),
         )
+
+
+def _name_parameters(command: Administration) -> tuple[str, ...]:
+    """Return the parameters that occur only as names, and so may be logged."""
+    uses = [
+        (item.name, argument in _NAMING)
+        for argument, value in command.arguments.items()
+        for item in (value.items if isinstance(value, ListOf) else [value])
+        if isinstance(item, Parameter)
+    ]
+    secret = {name for name, is_name in uses if not is_name}
+    return tuple(dict.fromkeys(name for name, _ in uses if name not in secret))

@@ -39,6 +39,8 @@ class Requirements(NamedTuple):
     """The database in the ``USE`` of a subquery or a later branch. It selects nothing."""
     command: str = ""
     """The name of an administration command."""
+    name_parameters: tuple[str, ...] = ()
+    """The parameters that name its users, roles and databases. None of them is a password."""
 
     @classmethod
     def of(cls, privileges: Collection[str]) -> Requirements:

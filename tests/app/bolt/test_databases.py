@@ -211,3 +211,22 @@ async def test_an_empty_name_means_the_home_database(server, scheme):
         for database in ("", None, ""):
             async with driver.session(database=database) as session:
                 assert await (await session.run(NAMES)).value() == ["shop"]
+
+
+async def test_the_audit_log_has_names_from_parameters_and_bodies(
+    server, admin, caplog, monkeypatch
+):
+    monkeypatch.setattr("kotoba_server.audit.LINES_MAX", 10_000)
+    for statement in (
+        "CREATE USER $u SET PASSWORD $p",
+        "GRANT ROLE $r TO $u",
+        "ALTER USER $p IF EXISTS SET PASSWORD $p",
+        "DROP USER eve",
+    ):
+        await admin.execute_query(statement, u="eve", r="reader", p="hunter2hunter2")
+    async with httpx.AsyncClient(headers={"authorization": f"Bearer {KEY}"}) as http:
+        await http.post(f"http://{server[1]}/v1/databases", json={"name": "shop"})
+    lines = [vars(record) for record in caplog.records if record.msg == "administration"]
+    names = [line.get("names") for line in lines]
+    assert names == ["$u=eve", "$r=reader, $u=eve", None, None, "shop"]
+    assert "hunter2" not in repr(lines)

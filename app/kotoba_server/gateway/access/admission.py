@@ -127,7 +127,9 @@ class Access:
         scope["state"]["writes"] = statement.program.access != "read"
         used_by(scope).update((name, database) for name in needs.privileges if name != "admin")
         if needs.command:
-            return self.audit.statement(scope, redacted(statement.text))
+            given = ((name, statement.parameters.get(name)) for name in needs.name_parameters)
+            names = ", ".join(f"${name}={value}" for name, value in given if isinstance(value, str))
+            return self.audit.statement(scope, redacted(statement.text), names)
         return _UNAUDITED if _AUDITED.isdisjoint(needs.privileges) else self.audit.statement(scope)
 
     def leave(self, scope: Scope) -> None:

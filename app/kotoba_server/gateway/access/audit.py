@@ -48,13 +48,16 @@ class Auditor:
         async def send_and_note(message: Message) -> None:
             if message["type"] == "http.response.start":
                 identity, status = identity_of(scope), message["status"]
-                self._log.administered(scope, status, identity.id, is_admin=identity.is_admin)
+                names = state.get("audited_name", "")
+                self._log.administered(
+                    scope, status, identity.id, names=names, is_admin=identity.is_admin
+                )
             await send(message)
 
         return send_and_note
 
     @contextmanager
-    def statement(self, scope: Scope, redacted: str = "") -> Iterator[None]:
+    def statement(self, scope: Scope, redacted: str = "", names: str = "") -> Iterator[None]:
         """Record the outcome of a Cypher statement, and the text of an administration command."""
         identity = identity_of(scope)
         status = OutcomeUnknown.status
@@ -65,4 +68,6 @@ class Auditor:
             status = error.status
             raise
         finally:
-            self._log.administered(scope, status, identity.id, redacted, is_admin=identity.is_admin)
+            self._log.administered(
+                scope, status, identity.id, redacted, names=names, is_admin=identity.is_admin
+            )

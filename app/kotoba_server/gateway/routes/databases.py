@@ -51,8 +51,9 @@ async def get_databases(request: Request, cluster: ServedCluster) -> Response:
     responses=problems(*BAD_BODY, "already_exists", "read_only", "storage_full", *UNAVAILABLE),
 )
 async def create_database(
-    request: Annotated[schemas.DatabaseRequest, Body()], cluster: ServedCluster
+    request: Annotated[schemas.DatabaseRequest, Body()], http: Request, cluster: ServedCluster
 ) -> Response:
+    http.scope["state"]["audited_name"] = request.name
     created = await cluster.create_database(request.name, request.partition_count)
     return to_fastapi(json_response(_document(created), status=201))
 
