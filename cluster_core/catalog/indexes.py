@@ -152,8 +152,10 @@ class IndexTable:
         router: Router,
         engine: Engine,
         config: ClusterConfig,
+        database_name: str,
     ) -> None:
         self._meta = meta
+        self._in_database = f" in the database {database_name}" if meta.database else ""
         self._router = router
         self._config = config
         self._engine = engine
@@ -437,7 +439,7 @@ class IndexTable:
                 continue  # it may have been changed while the partitions were asked
             if seen.state is IndexState.BUILDING:
                 draft.define(_moved(seen, IndexState.READY, finished[seen.id]))
-                log.info("the index on %s is ready", path_of(seen))
+                log.info("the index on %s is ready%s", path_of(seen), self._in_database)
             else:
                 draft.undefine(seen.id)
         if draft:

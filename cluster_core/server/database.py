@@ -201,7 +201,7 @@ class Database:
     def _wire_indexes(self, transactions: TwoPhaseCommit) -> KeyOwners:
         """Create the index catalog and index backfill."""
         clock, config = self.clock, self.config
-        self.indexes = IndexTable(self.meta, self.router, self.engine, config)
+        self.indexes = IndexTable(self.meta, self.router, self.engine, config, self.name)
         owners, timeout_s = self._key_owners, config.limits.timeout_ms / 1000
         self._index_builder = IndexBackfill(
             self.indexes,

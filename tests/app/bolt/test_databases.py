@@ -230,3 +230,11 @@ async def test_the_audit_log_has_names_from_parameters_and_bodies(
     names = [line.get("names") for line in lines]
     assert names == ["$u=eve", "$r=reader, $u=eve", None, None, "shop"]
     assert "hunter2" not in repr(lines)
+
+
+async def test_the_log_names_the_database_of_a_ready_index(admin, caplog):
+    caplog.set_level("INFO")
+    await rows(admin, "CREATE INDEX logged FOR (n:Own) ON (n.logged)", "crm")
+    await rows(admin, "CALL db.awaitIndexes()", "crm")
+    await rows(admin, "DROP INDEX logged", "crm")
+    assert "is ready in the database crm" in caplog.text
