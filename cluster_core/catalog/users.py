@@ -421,12 +421,14 @@ def _require_other(name: str, client: ClientInfo | None, verb: str) -> None:
 
 def _require_user_name(name: str) -> None:
     if not re.fullmatch(USER_NAME_PATTERN, name):
-        raise InvalidRequest("A user name has 1 to 64 letters, digits, dots, hyphens, _, + or @")
+        raise InvalidRequest(
+            "A user name has 1 to 64 ASCII letters, digits, dots, hyphens, _, + or @"
+        )
 
 
 def _require_role_name(name: str) -> None:
     if not re.fullmatch(ROLE_NAME_PATTERN, name):
-        raise InvalidRequest("A role name has 1 to 64 letters, digits, dots, hyphens or _")
+        raise InvalidRequest("A role name has 1 to 64 ASCII letters, digits, dots, hyphens or _")
 
 
 def _require_at_most(count: int, limit: int, what: str) -> None:

@@ -31,7 +31,7 @@ def missing_defences(settings: NodeSettings) -> list[str]:
 
 
 def way_past_keys(settings: NodeSettings) -> list[str]:
-    """Return a warning if API keys can be bypassed.
+    """Return a warning if users and API keys can be bypassed.
 
     A server on the loopback interface may run without a cluster secret, but then its peers are not
     authenticated and need no key.
@@ -39,6 +39,6 @@ def way_past_keys(settings: NodeSettings) -> list[str]:
     if settings.cluster_secret or settings.tls_cert or not settings.peers:
         return []
     return [
-        "API keys without KOTOBA_CLUSTER_SECRET: anyone who reaches this server can pose as a "
-        "peer, and needs no key"
+        "users or API keys without KOTOBA_CLUSTER_SECRET: anyone who reaches this server can pose "
+        "as a peer, and needs no password or key"
     ]

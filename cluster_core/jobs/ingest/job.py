@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey
+from cluster_core.catalog.credentials import NO_ACCOUNTS, PUBLIC, Accounts, ApiKey
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import RestoreState, RestoreStatus
@@ -200,7 +200,10 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
             edges=tally.edges,
             opens_at=rfc3339(self.opens_at) if self.state == "waiting" else None,
             api_keys=[f"{key.id} {key.name} ({key.role})" for key in api_keys]
-            + [f"user {user.name} ({', '.join(user.roles)})" for user in self.accounts.users],
+            + [
+                f"user {user.name} ({', '.join(user.roles) or PUBLIC})"
+                for user in self.accounts.users
+            ],
             problem=self.problem or None,
             source_database=self.archived or None,
             other_databases=list(self.others.names),

@@ -126,7 +126,7 @@ def test_a_server_warns_that_its_api_keys_can_be_bypassed(
         first = httpx.post(f"{cluster.urls[0]}/v1/keys", json={"name": "ops", "role": "admin"})
         bearer = {"Authorization": f"Bearer {first.json()['key']}"}
         (said,) = httpx.get(status, headers=bearer).json()["cautions"]
-        assert said.startswith("API keys without KOTOBA_CLUSTER_SECRET")
+        assert said.startswith("users or API keys without KOTOBA_CLUSTER_SECRET")
 
 
 @pytest.mark.slow

@@ -63,6 +63,12 @@ async def test_a_user_is_created_altered_renamed_and_dropped(node):
     assert [await updates(node, "DROP USER bob IF EXISTS") for _ in range(2)] == [1, 0]
 
 
+async def test_a_name_must_be_ascii(node):
+    for command in (f"CREATE USER jörg SET PASSWORD '{SECRET}'", "CREATE ROLE büro"):
+        with pytest.raises(CypherError, match="ASCII letters"):
+            await node.execute_cypher(command)
+
+
 async def test_roles_are_copied_renamed_and_listed_with_their_members(node):
     await user_with(node, "WRITE ON HOME GRAPH")
     await node.execute_cypher("CREATE ROLE copy AS COPY OF own")
