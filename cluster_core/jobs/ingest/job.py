@@ -114,6 +114,16 @@ class OtherDatabases(msgspec.Struct, array_like=True, frozen=True):
     def done(self) -> int:
         return len(self.created) - len(self.running)
 
+    def without(self, dropped: DatabaseId) -> OtherDatabases:
+        """Forget a database that was dropped while its job ran."""
+        at = self.created.index(dropped)
+        return msgspec.structs.replace(
+            self,
+            names=self.names[:at] + self.names[at + 1 :],
+            created=self.created[:at] + self.created[at + 1 :],
+            running=tuple(database for database in self.running if database != dropped),
+        )
+
 
 class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """The replicated state of a restore, a bulk load or the initial copy of a standby."""

@@ -173,6 +173,8 @@ def _begin(job: IngestJob, database: DatabaseId, meta: Evaluation, draft: Draft)
 def _with_progress(whole: IngestJob, parts: dict[DatabaseId, IngestJob]) -> IngestJob:
     """Return ``whole`` with the results and obstacles of ``parts``. A dropped one is missing."""
     others, running = whole.others, {}
+    for dropped in set(others.running) - parts.keys():
+        others = others.without(dropped)
     for database, part in parts.items():
         if part.state != "done":
             running[database] = part
