@@ -52,21 +52,14 @@ def _parameter(parser: TokenStream) -> Parameter:
 
 
 def _name(parser: TokenStream) -> Expression:
-    return _parameter(parser) if parser.key == PARAMETER else _whole(parser, parser.name())
+    return _parameter(parser) if parser.key == PARAMETER else Constant(parser.whole(parser.name()))
 
 
 def _database(parser: TokenStream) -> Expression:
     if parser.key == PARAMETER:
         return _parameter(parser)
     parts = parser.separated(lambda: parser.name("the name of a database"), ".")
-    return _whole(parser, ".".join(parts))
-
-
-def _whole(parser: TokenStream, name: str) -> Expression:
-    """Return the name just consumed, unless the text continues it with punctuation."""
-    if parser.text.startswith(("-", "."), parser.tokens[parser.position - 1].end):
-        raise parser.refusal("a name with a dash or a dot needs backticks, as in `my-name`")
-    return Constant(name)
+    return Constant(parser.whole(".".join(parts)))
 
 
 def _names(parser: TokenStream, read: Callable[[TokenStream], Expression] = _name) -> Expression:

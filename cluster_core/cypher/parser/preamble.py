@@ -65,4 +65,4 @@ def use_clause(parser: TokenStream) -> str | None:
     name = ".".join(parser.separated(lambda: parser.name("the name of a database"), "."))
     if parser.key == "(":
         raise parser.unsupported("USE takes the name of a database, and no function")
-    return name.lower()
+    return parser.whole(name).lower()

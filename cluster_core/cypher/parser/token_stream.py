@@ -79,6 +79,12 @@ class TokenStream:
             raise self.unexpected(what)
         return self.take().text
 
+    def whole(self, name: str) -> str:
+        """Return the name just consumed, unless the text continues it with punctuation."""
+        if self.text.startswith(("-", "."), self.tokens[self.position - 1].end):
+            raise self.refusal("a name with a dash or a dot needs backticks, as in `my-name`")
+        return name
+
     def variable(self) -> Variable:
         token = self.token
         self.variables.add(token.text)

@@ -277,6 +277,7 @@ def test_a_syntax_error_quotes_no_password(statement):
         ("CREATE USER {} SET PASSWORD $p", "ann-lee"),
         ("GRANT ROLE reader TO {}", "ann.lee"),
         ("CREATE DATABASE {}", "my-db"),
+        ("USE {} RETURN 1", "my-db"),
         ("GRANT ACCESS ON DATABASE {} TO clerk", "shop.2024"),
     ],
 )
