@@ -434,6 +434,7 @@ def test_pagination_of_an_expired_snapshot_fails_with_410(
         assert len(set(seen)) == len(seen) == query.limit * turned >= 9
         if query.order_by:
             assert seen == list(range(len(seen)))
+        await asyncio.sleep(0.2)  # until every follower has applied the GC threshold
         for node in world.nodes:
             with pytest.raises(HistoryCollected):
                 await ask(node, structs.replace(query, cursor=cursor))
