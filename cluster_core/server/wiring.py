@@ -227,7 +227,7 @@ class Subsystems(ABC):
             look_every_s=LOOK_EVERY_S,
             silence_s=raft.election_ticks * raft.tick_ms / 1000,
         )
-        self.rpc = PeerRpc(self.node_id, clock, self.relay, self._on_messages, first_number)
+        self.rpc = PeerRpc(self.node_id, clock, self.relay, self.host.on_messages, first_number)
         self.closed = ClosedTimestamps(self.host, self.rpc, clock)
         self.staleness_bound = StalenessBound(
             clock,
@@ -515,9 +515,6 @@ class Subsystems(ABC):
 
     def _send(self, peer: NodeId, messages: list[Message]) -> None:
         self.rpc.send_messages(peer, messages)
-
-    def _on_messages(self, peer: NodeId, messages: list[Message]) -> None:
-        self.host.on_messages(peer, messages)
 
     def _open_replica(self, group: GroupId) -> None:
         self._local_replicas.open(group)
