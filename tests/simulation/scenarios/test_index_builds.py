@@ -127,6 +127,8 @@ def test_a_standby_builds_every_kind_of_index() -> None:
         run = await Run.following(pair)
         await declare_kinds(world)
         await run.require_alike(await caught_up(world, pair.second))
+        await cypher(pair.second, "CALL db.awaitIndexes()")
+        await caught_up(world, pair.second)  # an index serves from the window after its build
         await require_kinds(world, pair.second)
 
     play(1, scenario, nodes=1)

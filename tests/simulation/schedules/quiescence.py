@@ -115,8 +115,14 @@ async def hear_the_level_before_the_log(world: World) -> None:
         stale.raft.campaign()
         cluster.node.host.mark(stale)
 
-    await deposed.ask(learn_the_term)
-    await world.until(lambda: stale.raft.level >= stale.raft.last_index, 1, "it hears the level")
+    def has_heard() -> bool:
+        return stale.raft.level >= stale.raft.last_index
+
+    for _ in range(10):  # the response is lost while the peer's own stream is not yet open
+        if stale.raft.term < replica_of(successor, group).raft.term:
+            await deposed.ask(learn_the_term)
+            await asyncio.sleep(0.02)
+    await world.until(has_heard, 1, "it hears the level")
     world.network.mute.clear()
     await at_rest(world, watch)
 
