@@ -50,6 +50,8 @@ BEYOND_SCHEMAS: Final = (
     "sent with the same upto",  # a cursor of pages
     # Conditions on the current state.
     "a pin only moves forward",
+    "`neo4j` cannot be dropped",
+    "cannot change the existing database",  # its partition count
     "is the last admin key that does not expire",
     "has no vote in this partition",
     " would be left: start ",  # a server leaves, and too few others remain
@@ -119,10 +121,15 @@ def filter_failure(
         return False
     if problem["detail"] == "this transaction has ended":  # a second commit
         return False
-    if case.path == "/v1/search" and _is_refused_by_the_index(problem):
+    if _route(case) == "/v1/search" and _is_refused_by_the_index(problem):
         return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
+
+
+def _route(case: schemathesis.Case[Any]) -> str:
+    """The path without the prefix that selects a database."""
+    return case.path.replace("/databases/{database}/", "/")
 
 
 def _is_refused_by_the_index(problem: dict[str, Any]) -> bool:
@@ -132,7 +139,7 @@ def _is_refused_by_the_index(problem: dict[str, Any]) -> bool:
 
 def _is_refused_in_a_batch(case: schemathesis.Case[Any], response: Response) -> bool:
     """In a batch, a malformed operation fails on its own inside a 200 response."""
-    return case.path == "/v1/operations/batch" and any(
+    return _route(case) == "/v1/operations/batch" and any(
         result.get("error", {}).get("code") == "invalid_request"
         for result in response.json()["results"]
     )

@@ -24,10 +24,7 @@ pytestmark = pytest.mark.process
 IS_LONG: Final = SECONDS > 0
 QUICK: Final = """
 [[operations]]
-include-path = [
-    "/v1/operations", "/v1/operations/batch", "/v1/transactions", "/v1/query", "/v1/query/explain",
-    "/v1/search",
-]
+include-path-regex = '^/v1(/databases/[^/]+)?/(operations|transactions|query|search)'
 phases.coverage.enabled = false
 """
 """The coverage phase tries every schema bound. These routes cause 6,000 of its 7,000 requests."""
