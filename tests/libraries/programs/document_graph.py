@@ -42,9 +42,10 @@ async def main():
         embedding_func=EmbeddingFunc(DIMENSIONS, embed),
         tokenizer=Tokenizer("utf-8", Utf8()),
     )
-    await rag.initialize_storages()
+    await rag.initialize_storages()  # creates its own database
     await rag.ainsert(list(RECIPES.values()), ids=list(RECIPES))
-    with_butter = "MATCH ({entity_id: 'Butter'})--(d) RETURN d.entity_id AS dish ORDER BY dish"
+    with_butter = """USE `chunk-entity-relation`
+        MATCH ({entity_id: 'Butter'})--(d) RETURN d.entity_id AS dish ORDER BY dish"""
     assert query(with_butter) == [("Risotto",), ("Shortbread",)]
 
     local = QueryParam(mode="local", ll_keywords=["basil"], enable_rerank=False)
