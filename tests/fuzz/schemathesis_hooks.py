@@ -45,6 +45,7 @@ BEYOND_SCHEMAS: Final = (
     "does not apply inside a transaction",
     "needs exactly one of text, query and vector",
     "requires every_s",
+    "applies only to the restore of a whole cluster",
     "cannot be combined with full or every_s",
     "must not be above upto",
     "sent with the same upto",  # a cursor of pages
