@@ -308,6 +308,11 @@ async def promote_during_a_copy(pair: Pair) -> None:
     await fail_power(second)
     await come_to(second, "promoted")
     assert await names(second) == {"neo4j", "shop"}, "a partial copy is kept"
+    await second.until(  # a server that has missed the promotion still reads as a standby
+        lambda: all(it.founded and it.founded.mode().name == "open" for it in second.nodes),
+        30,
+        "every server knows of the promotion",
+    )
     await add(second, "shop", 21)
     assert await items(second, "shop") == [*range(12), 21]
     pair.cut(is_cut=False)
