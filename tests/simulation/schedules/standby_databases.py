@@ -309,7 +309,7 @@ async def promote_during_a_copy(pair: Pair) -> None:
     await come_to(second, "promoted")
     assert await names(second) == {"neo4j", "shop"}, "a partial copy is kept"
     await second.until(  # a server that has missed the promotion still reads as a standby
-        lambda: all(it.founded and it.founded.mode().name == "open" for it in second.nodes),
+        lambda: all(it.founded and it.founded.meta.mode().name == "open" for it in second.nodes),
         30,
         "every server knows of the promotion",
     )
