@@ -176,7 +176,7 @@ def _fill(http: httpx.Client, urls: Sequence[str], database: str) -> None:
 
 
 def _sample(cluster: LocalCluster, http: httpx.Client, seconds: float) -> Sample:
-    time.sleep(seconds)  # until the groups are quiescent
+    time.sleep(seconds)  # a settling period, so that the setup does not count as idle cost
     percent = max(core_percent(cluster, seconds))
     read, write = (_latency_ms(http, cluster.urls, text, seconds) for text in (_READ, _WRITE))
     return Sample(percent, max(resident_mib(cluster)), read, write)

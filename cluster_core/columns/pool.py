@@ -14,7 +14,7 @@ class Member(Protocol):
     """The budget of one cache."""
 
     cached_bytes: int
-    """What it has in memory, apart from a running build."""
+    """The resident size, apart from a running build."""
 
     def give_way(self, size_bytes: int) -> None:
         """Free this much, as far as that is possible at once."""

@@ -160,7 +160,7 @@ class GraphView:
         """Make the statement independent of the file, before it sends its first rows.
 
         Only the file knows which entity has which number, so the whole topology is held. Adjacency
-        can be derived from that, and whoever reads anything else can use the store instead.
+        can be derived from that, and all other reads can fall back to the store.
         """
         self.offered_bytes = math.inf
         await self.hold_edges(None)

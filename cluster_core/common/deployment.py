@@ -1,4 +1,4 @@
-"""What Cypher can list or change beyond a graph: identity, settings, users and databases."""
+"""Cluster state that Cypher can list or change: identity, settings, users and databases."""
 
 from __future__ import annotations
 

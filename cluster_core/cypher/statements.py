@@ -30,7 +30,7 @@ __all__ = [
 ]
 
 Access = Literal["read", "write", "schema"]
-"""What a statement changes. "schema" also stands for users, roles and databases."""
+"""The access mode of a statement. "schema" also stands for users, roles and databases."""
 Execution = Literal["columns", "rows", "both"]
 
 

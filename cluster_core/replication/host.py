@@ -289,7 +289,7 @@ class ReplicationHost:
         return scope
 
     def end_scope(self, partitions: Partitions) -> None:
-        """Empty the scope of a dropped database for good, since its groups may be reused."""
+        """End the scope of a dropped database, since its groups may be reused."""
         scope = self._scopes.get(partitions.groups[0])
         if scope is not None and scope.partitions == partitions:
             scope.replicas.clear()

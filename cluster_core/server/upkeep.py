@@ -47,7 +47,7 @@ _DATABASES_PER_TURN: Final = 50
 
 
 class _Summary(NamedTuple):
-    """What upkeep needs to know of a database's applied catalog."""
+    """The facts of a database's applied catalog that decide its duties."""
 
     is_changing: bool
     """A restore is under way, or an index is being built or dropped."""
@@ -67,7 +67,7 @@ class DatabaseUpkeep:
         self._source: Replica | None = None
         self._summaries: dict[int, _Summary] = {}
         self._sizes: dict[int, tuple[int, bool]] = {}
-        """Whether each graph was large, and the turn of its mode at that time."""
+        """For each database: the turn of its mode when last measured, and True if large."""
         self.changing: Final[set[int]] = set()
         """The databases with a restore under way, or an index being built or dropped."""
         self._live: set[int] | None = None

@@ -244,7 +244,7 @@ def index_definition(group: GroupId, index: int, database: int = 0) -> bytes:
 
 
 def catalog_prefix(group: GroupId, database: int) -> bytes:
-    """What precedes the table in the INDEX and STATE keys that ``group`` has for ``database``."""
+    """The prefix, up to the table, of the INDEX and STATE keys of ``database`` in ``group``."""
     return _GROUP(group) + CATALOG + _U32(database) if database else _GROUP(group)
 
 

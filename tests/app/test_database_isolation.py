@@ -53,7 +53,7 @@ DUMP = "MATCH (n) OPTIONAL MATCH (n)-[r]->() RETURN n, r ORDER BY elementId(n), 
 
 
 class Known(NamedTuple):
-    """What identifies things in one database. ``word`` is its label, property and index name."""
+    """The identifiers of one database. ``word`` is its label, property and index name."""
 
     word: str
     node: str

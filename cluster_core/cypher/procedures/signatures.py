@@ -123,7 +123,7 @@ class Procedure:
     scans_graph: bool = False
     """It may read the whole graph, so its statement waits for the column cache."""
     privilege: str | None = "read"
-    """What it needs on its database. With None it uses no graph, and works on ``system``."""
+    """The required privilege. With None the procedure uses no graph, and works on ``system``."""
     admin: bool = False
     """Only an admin may call it."""
     brief: Sequence[str] = ()

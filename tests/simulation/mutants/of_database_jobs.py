@@ -125,7 +125,7 @@ MUTANTS = [
     Mutant(
         broken=recovers_only_the_default_database,
         area="Recovery",
-        rule="every database is founded anew on the survivors",
+        rule="every database is founded again on the survivors",
         scenario=Everywhere(recovered_databases.lose_a_majority_of_all_databases, TWO_PARTITIONS),
         checker="voters remember",
         within=3,
