@@ -82,7 +82,7 @@ $(TOOLS_READY): $(READY)
 # A separate environment that has only the clients' declared dependencies.
 $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json clients/dashboard/package-lock.json | $(READY)
 	@echo "setting up $(CLIENTS), with Node.js (once; half a minute)"
-	@$(PYTHON) -m venv --without-pip $(CLIENTS)
+	@test -x $(CLIENTS)/bin/python || $(PYTHON) -m venv --without-pip $(CLIENTS)
 	@$(PIP) --python $(CLIENTS) install --quiet --disable-pip-version-check \
 	  --build-constraint constraints.txt -r clients/requirements.txt -e clients/python
 	@for package in typescript dashboard; do PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" \
@@ -90,7 +90,7 @@ $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json 
 	@touch $(CLIENTS_READY)
 
 $(DOCS_READY): pyproject.toml constraints.txt | $(READY)
-	@$(PYTHON) -m venv --without-pip $(DOCS)
+	@test -x $(DOCS)/bin/python || $(PYTHON) -m venv --without-pip $(DOCS)
 	@$(PIP) --python $(DOCS) $(PINNED) --group docs
 	@touch $(DOCS_READY)
 
