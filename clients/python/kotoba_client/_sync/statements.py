@@ -1,0 +1,94 @@
+# Written by `make clients` from _async/statements.py; do not edit.
+
+"""Client methods that run Cypher."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping
+from dataclasses import replace
+from typing import Any
+
+from kotoba_client._sync.base import Base
+from kotoba_client._sync.cypher_lines import cypher_lines
+from kotoba_client.array_values import named_values
+from kotoba_client.cypher import Table, parameter_to_json, row_from_json
+from kotoba_client.errors import Truncated
+from kotoba_client.routing import Request, new_key
+
+__all__ = ["Statements"]
+
+
+class Statements(Base):
+    """Cypher statements, each of which is one transaction."""
+
+    def cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Any] | None = None,
+        *,
+        idempotency_key: str | None = None,
+    ) -> Table:
+        """Run a Cypher statement as one transaction. ``$name`` refers to a parameter.
+
+        A statement that writes is applied only once, even if it is retried. An invalid statement
+        raises InvalidRequest, whose ``problem.cypher`` gives the position of the error.
+
+        It may run for ``timeout_s`` if that was given, else for the server's default of a minute.
+        """
+        return self._answer(self._statement(statement, parameters, idempotency_key), Table)
+
+    def cypher_rows(
+        self,
+        statement: str,
+        parameters: Mapping[str, Any] | None = None,
+        *,
+        idempotency_key: str | None = None,
+    ) -> Generator[dict[str, Any], None]:
+        """Like :meth:`cypher`, but yield each row as it arrives, so a read may have any size.
+
+        The statement is sent when the first row is requested. A failure after that row is raised
+        and not retried. Closing the generator stops the statement.
+        """
+        request = self._statement(statement, parameters, idempotency_key)
+        lines = cypher_lines(self.ask(replace(request, streamed=True)))
+        try:
+            columns: list[str] = []
+            for line in lines:
+                if type(line) is list:
+                    yield dict(zip(columns, row_from_json(line), strict=True))
+                elif "columns" in line:
+                    columns = line["columns"]
+                elif line["truncated"]:
+                    raise Truncated(line["bound"])
+        finally:
+            lines.close()
+
+    def change_password(self, new_password: str) -> None:
+        """Change the password of this client's user, and use the new one from then on.
+
+        The request is not repeated once it may have been executed, because the old password would
+        then be refused. After Timeout or Unreachable, either password may be the valid one.
+        """
+        if self._connection.login is None:
+            raise ValueError("this client has no user and password")
+        user, old_password = self._connection.login
+        body = {
+            "statement": "ALTER CURRENT USER SET PASSWORD FROM $old TO $new",
+            "parameters": {"old": old_password, "new": new_password},
+        }
+        self.request("POST", "/v1/cypher", body)
+        self._connection.use_password(user, new_password)
+
+    def _statement(
+        self, statement: str, parameters: Mapping[str, Any] | None, idempotency_key: str | None
+    ) -> Request:
+        given = {name: parameter_to_json(value) for name, value in named_values(parameters).items()}
+        return Request(
+            method="POST",
+            path="/v1/cypher",
+            body={"statement": statement, "parameters": given, **self._reading},
+            idempotency_key=idempotency_key or new_key(),
+            repeatable=True,
+            statement_timeout="client" if self._has_timeout else "server",
+            open_ended=True,
+        )
