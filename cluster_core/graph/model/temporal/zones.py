@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from cluster_core.graph.model.temporal.days import CYCLE_DAYS, days_of
 from cluster_core.graph.model.temporal.types import DAY_NS, DAY_S, OFFSET_S_MAX, SECOND_NS, DateTime
 
-__all__ = ["Zone", "placed", "zone_from_text", "zoned"]
+__all__ = ["Zone", "abbreviation", "placed", "zone_from_text", "zoned"]
 
 Zone: TypeAlias = int | str
 """An offset in seconds ahead of UTC, or an IANA time zone name."""
@@ -63,6 +63,11 @@ def placed(days: int, nanos: int, zone: Zone, preferred_offset_s: int | None = N
             return kept
     offset_s = _offset_s(_like(local_ns).replace(tzinfo=_rules(zone)))
     return zoned(local_ns - offset_s * SECOND_NS, zone)
+
+
+def abbreviation(epoch_ns: int, zone: str) -> str:
+    """Return the short name of a zone at an instant, such as ``CEST``."""
+    return _like(epoch_ns).astimezone(_rules(zone)).tzname() or zone
 
 
 def _like(epoch_ns: int) -> datetime:

@@ -1,0 +1,380 @@
+"""Java's date patterns, such as ``yyyy-MM-dd``: formatting and parsing.
+
+A pattern has the syntax of ``DateTimeFormatter``, or as a *legacy* pattern that of
+``SimpleDateFormat``, which parses leniently: it ignores text after the date, and carries a field
+that is out of range into the next. Names are English, and weeks are those of ISO 8601. The parser
+never backtracks, so its time is linear. Invalid input raises ValueError.
+
+>>> from cluster_core.cypher.temporal.components import Parts
+>>> pattern_of("EEE, d MMM yyyy").format(Parts(days=0))
+'Thu, 1 Jan 1970'
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Final, NamedTuple, TypeAlias
+
+from cluster_core.cypher.temporal.components import UNIT_NS, Parts
+from cluster_core.graph.model.temporal import days as calendar
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS, offset_text
+from cluster_core.graph.model.temporal.zones import Zone, abbreviation, placed, zone_from_text
+
+__all__ = ["Fields", "Pattern", "pattern_of"]
+
+_CHARACTERS_MAX: Final = 200
+_TOKEN: Final = re.compile(r"([A-Za-z])\1*|'(?:[^']|'')*'|.", re.DOTALL)
+_LETTERS: Final = "GyuYQqMLwDdEeaHkKhmsSnAVzXxZ"
+_LEGACY_LETTERS: Final = "GyYMLwDdEuaHkKhmsSzXZ"
+_NAMED_LETTERS: Final = _LETTERS + "fR"
+"""Named formats also have ``f``, a point and the fraction if there is one, and ``R``, a region."""
+
+_MONTHS: Final = (
+    *("January", "February", "March", "April", "May", "June", "July", "August"),
+    *("September", "October", "November", "December"),
+)
+_WEEKDAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
+_ZONE_HOURS: Final = {
+    "UTC": 0,
+    "GMT": 0,
+    "UT": 0,
+    "BST": 1,
+    "CET": 1,
+    "CEST": 2,
+    "EET": 2,
+    "EEST": 3,
+    "JST": 9,
+    "EST": -5,
+    "EDT": -4,
+    "CST": -6,
+    "CDT": -5,
+    "MST": -7,
+    "MDT": -6,
+    "PST": -8,
+    "PDT": -7,
+}
+_OFFSET: Final = r"[+-]\d\d(?::?\d\d){0,2}"
+_OFFSET_TEXT: Final = re.compile(rf"Z|(?:GMT|UTC)?{_OFFSET}|GMT|UTC", re.ASCII)
+_ZONE_TEXT: Final = re.compile(rf"(?:GMT|UTC)?{_OFFSET}|[A-Za-z][\w/+-]{{0,40}}", re.ASCII)
+_FRACTION_TEXT: Final = re.compile(r"(?:\.(\d{1,9}))?", re.ASCII)
+
+_OF_DAYS: Final[dict[str, Callable[[int], int]]] = {
+    "G": lambda days: int(calendar.civil(days)[0] > 0),
+    "y": lambda days: year if (year := calendar.civil(days)[0]) > 0 else 1 - year,
+    "u": lambda days: calendar.civil(days)[0],
+    "Y": lambda days: calendar.week_date(days)[0],
+    "Q": lambda days: (calendar.civil(days)[1] + 2) // 3,
+    "M": lambda days: calendar.civil(days)[1],
+    "w": lambda days: calendar.week_date(days)[1],
+    "D": lambda days: days - calendar.days_of(calendar.civil(days)[0]) + 1,
+    "d": lambda days: calendar.civil(days)[2],
+    "e": lambda days: calendar.week_date(days)[2],
+}
+_OF_NANOS: Final[dict[str, Callable[[int], int]]] = {
+    "a": lambda nanos: nanos // (DAY_NS // 2),
+    "H": lambda nanos: nanos // UNIT_NS["hour"],
+    "k": lambda nanos: nanos // UNIT_NS["hour"] or 24,
+    "K": lambda nanos: nanos // UNIT_NS["hour"] % 12,
+    "h": lambda nanos: nanos // UNIT_NS["hour"] % 12 or 12,
+    "m": lambda nanos: nanos // UNIT_NS["minute"] % 60,
+    "s": lambda nanos: nanos // SECOND_NS % 60,
+    "A": lambda nanos: nanos // UNIT_NS["millisecond"],
+    "millis": lambda nanos: nanos % SECOND_NS // UNIT_NS["millisecond"],
+    **dict.fromkeys("nSf", lambda nanos: nanos % SECOND_NS),
+}
+_RANGES: Final = {
+    "H": (0, 24),
+    "k": (1, 24),
+    "K": (0, 11),
+    "h": (1, 12),
+    "m": (0, 59),
+    "s": (0, 59),
+    "M": (1, 12),
+    "d": (1, 31),
+    "n": (0, SECOND_NS - 1),
+    "A": (0, DAY_NS // 10**6 - 1),
+}
+
+
+class _Missing(ValueError):
+    """The value or the text lacks a field. An optional section is then left out."""
+
+
+class _Field(NamedTuple):
+    letter: str
+    width: int
+
+    @property
+    def names(self) -> dict[int, str] | None:
+        """The words for the field's values, unless it is written otherwise."""
+        if self.letter in ("a", "G"):
+            return dict(enumerate(("AM", "PM") if self.letter == "a" else ("BC", "AD")))
+        if self.width < 3 or self.letter not in ("M", "e", "Q"):
+            return None
+        words = {"M": _MONTHS, "e": _WEEKDAYS, "Q": ("Q1", "Q2", "Q3", "Q4")}[self.letter]
+        length = {3: 3, 5: 1}.get(self.width)
+        return {number: word[:length] for number, word in enumerate(words, 1)}
+
+    @property
+    def is_number(self) -> bool:
+        return self.names is None and self.letter not in "fVRzXxZ"
+
+
+_Item: TypeAlias = "str | _Field | tuple[_Item, ...]"
+"""Literal text, a field, or an optional section."""
+
+
+@dataclass(slots=True)
+class Fields:
+    """The fields of a parsed text."""
+
+    numbers: dict[str, int]
+    """The values by their pattern letter."""
+    zone: Zone | None = None
+    offset_s: int | None = None
+
+    def parts(self) -> Parts:
+        """Return the date and the time, each if its fields are complete."""
+        for letter, (least, most) in _RANGES.items():
+            if not least <= self.numbers.get(letter, least) <= most:
+                raise ValueError(f"the field {letter!r} must be from {least} to {most}")
+        days, nanos, offset_s = self._days(), self._nanos(), self.offset_s
+        if nanos is not None and nanos >= DAY_NS:
+            if nanos > DAY_NS:
+                raise ValueError("a time of day cannot be after 24:00")
+            days, nanos = None if days is None else days + 1, 0
+        zone = offset_s if self.zone is None else self.zone
+        if offset_s is None and zone is not None and days is not None and nanos is not None:
+            offset_s = placed(days, nanos, zone).offset_s
+        return Parts(days, nanos, zone, offset_s)
+
+    def lenient_epoch_ns(self, default_zone: Zone) -> int:
+        """Return the instant. Missing fields are those of 1970-01-01T00:00."""
+        numbers = self.numbers
+        years, month = divmod(numbers.get("M", 1) - 1, 12)
+        year = self._year(numbers.get("Y", 1970))
+        assert year is not None
+        days = calendar.days_of(year + years, month + 1) + numbers.get("D", numbers.get("d", 1)) - 1
+        if "w" in numbers and "d" not in numbers:
+            days = calendar.days_of_week_date(year) + 7 * numbers["w"] + numbers.get("e", 1) - 8
+        carried, nanos = divmod(Fields({"K": 0, "a": 0, **numbers})._nanos() or 0, DAY_NS)
+        zone = next(it for it in (self.offset_s, self.zone, default_zone) if it is not None)
+        return placed(days + carried, nanos, zone).epoch_ns
+
+    def _year(self, default: int | None = None) -> int | None:
+        if "y" in self.numbers and self.numbers.get("G") == 0:
+            return 1 - self.numbers["y"]
+        return self.numbers.get("y", self.numbers.get("u", default))
+
+    def _days(self) -> int | None:
+        numbers, year = self.numbers, self._year()
+        if year is not None and {"M", "d"} <= numbers.keys():
+            day = min(numbers["d"], calendar.month_length(year, numbers["M"]))  # as in Java
+            return calendar.days_of(year, numbers["M"], day)
+        if year is not None and "D" in numbers:
+            return calendar.days_of_ordinal_date(year, numbers["D"])
+        if {"Y", "w", "e"} <= numbers.keys():
+            return calendar.days_of_week_date(numbers["Y"], numbers["w"], numbers["e"])
+        return None
+
+    def _nanos(self) -> int | None:
+        numbers = self.numbers
+        if "A" in numbers:
+            return numbers["A"] * UNIT_NS["millisecond"]
+        if "H" in numbers or "k" in numbers:
+            hour = numbers["H"] if "H" in numbers else numbers["k"] % 24
+        elif "a" in numbers and ("h" in numbers or "K" in numbers):
+            hour = numbers["h"] if "h" in numbers else numbers["K"]
+            hour = (0 if hour == 12 else hour) + 12 * numbers["a"]
+        else:
+            return None
+        seconds = (hour * 60 + numbers.get("m", 0)) * 60 + numbers.get("s", 0)
+        return seconds * SECOND_NS + numbers.get("n", 0) + numbers.get("millis", 0) * 10**6
+
+
+@dataclass(frozen=True, slots=True)
+class Pattern:
+    items: tuple[_Item, ...]
+    is_legacy: bool
+
+    def format(self, parts: Parts) -> str:
+        return "".join(_formatted(self.items, parts))
+
+    def parse(self, text: str, first_year: int = 2000) -> Fields:
+        """Read the fields. A year of two digits is one of the hundred from ``first_year``."""
+        parser = _Parser(text, self.is_legacy, first_year)
+        parser.read(self.items)
+        if parser.position < len(text) and not self.is_legacy:
+            raise parser.mismatch()
+        return parser.fields
+
+
+@lru_cache(maxsize=256)
+def pattern_of(text: str, *, legacy: bool = False, named: bool = False) -> Pattern:
+    """Compile a pattern. That of a ``named`` format may use two more letters."""
+    if len(text) > _CHARACTERS_MAX:
+        raise ValueError(f"a date pattern may have at most {_CHARACTERS_MAX} characters")
+    letters = _LEGACY_LETTERS if legacy else _NAMED_LETTERS if named else _LETTERS
+    sections: list[list[_Item]] = [[]]
+    for match in _TOKEN.finditer(text):
+        token, letter = match[0], match[1]
+        if letter is not None and letter not in letters:
+            raise ValueError(f"the pattern letter {letter!r} is not supported; use {letters}")
+        if token == "'" or (token == "]" and len(sections) == 1 and not legacy):
+            raise ValueError(f"the pattern has an unmatched {token}")
+        if letter is not None:
+            sections[-1].append(_field(letter, len(token), legacy))
+        elif token == "[" and not legacy:
+            sections.append([])
+        elif token == "]" and not legacy:
+            sections[-2].append(tuple(sections[-1]))
+            sections.pop()
+        else:
+            sections[-1].append(token[1:-1].replace("''", "'") or token[0])
+    while len(sections) > 1:  # the end of the pattern closes its sections
+        sections[-2].append(tuple(sections[-1]))
+        sections.pop()
+    return Pattern(tuple(sections[0]), legacy)
+
+
+def _field(letter: str, width: int, legacy: bool) -> _Field:
+    if letter == "E":
+        return _Field("e", min(max(width, 3), 4 if legacy else 5))
+    if legacy and letter in "uSZML":
+        letter = {"u": "e", "S": "millis", "L": "M"}.get(letter, letter)
+        return _Field(letter, min(width, {"e": 2, "Z": 1, "M": 4}.get(letter, width)))
+    return _Field({"L": "M", "q": "Q"}.get(letter, letter), width)
+
+
+def _formatted(items: tuple[_Item, ...], parts: Parts) -> Iterator[str]:
+    for item in items:
+        if isinstance(item, str):
+            yield item
+        elif isinstance(item, _Field):
+            yield _zone_text(item, parts) if item.letter in "VRzXxZ" else _field_text(item, parts)
+        else:
+            try:
+                yield "".join(_formatted(item, parts))
+            except _Missing:
+                continue
+
+
+def _field_text(field: _Field, parts: Parts) -> str:
+    letter, width = field
+    is_date = letter in _OF_DAYS
+    if (source := parts.days if is_date else parts.nanos) is None:
+        raise _Missing(f"the pattern needs a {'date' if is_date else 'time of day'}")
+    number = (_OF_DAYS if is_date else _OF_NANOS)[letter](source)
+    if (names := field.names) is not None:
+        return names[number]
+    if letter == "S":
+        return f"{number:09}"[:width]
+    if letter == "f":
+        return f".{number:09}".rstrip("0") if number else ""
+    if letter in "yuY" and width == 2:
+        return f"{abs(number) % 100:02}"
+    sign = "-" if number < 0 else "+" if letter == "u" and 4 <= width < len(str(number)) else ""
+    return f"{sign}{abs(number):0{width}}"
+
+
+def _zone_text(field: _Field, parts: Parts) -> str:
+    (letter, width), zone, offset_s = field, parts.zone, parts.offset_s
+    if letter in "VR" and isinstance(zone, str):
+        return zone
+    if offset_s is None or letter == "R":
+        raise _Missing("the pattern needs a time zone")
+    if letter == "z" and isinstance(zone, str):
+        local_ns = (parts.days or 0) * DAY_NS + (parts.nanos or 0)
+        return abbreviation(local_ns - offset_s * SECOND_NS, zone)
+    if letter in "Vz" or (letter, width) == ("Z", 5) or (letter == "X" and not offset_s):
+        return offset_text(offset_s)
+    text = offset_text(offset_s) if offset_s else "+00:00"
+    if letter == "Z":
+        return f"GMT{text if offset_s else ''}" if width == 4 else text[:6].replace(":", "")
+    text = text if width > 3 else text[:6].removesuffix(":00" if width == 1 else "")
+    return text if width in (3, 5) else text.replace(":", "")
+
+
+class _Parser:
+    def __init__(self, text: str, is_legacy: bool, first_year: int) -> None:
+        self._text, self._is_legacy, self._first_year = text, is_legacy, first_year
+        self.position = 0
+        self.fields = Fields({})
+
+    def mismatch(self) -> _Missing:
+        return _Missing(f"{self._text[:80]!r} does not match the pattern at index {self.position}")
+
+    def read(self, items: tuple[_Item, ...]) -> None:
+        for item, following in zip(items, (*items[1:], ""), strict=False):
+            if isinstance(item, str):
+                if not self._text.startswith(item, self.position):
+                    raise self.mismatch()
+                self.position += len(item)
+            elif isinstance(item, _Field):
+                self._field(item, isinstance(following, _Field) and following.is_number)
+            else:
+                self._optional(item)
+
+    def _optional(self, items: tuple[_Item, ...]) -> None:
+        position, fields = self.position, self.fields
+        self.fields = Fields(dict(fields.numbers), fields.zone, fields.offset_s)
+        try:
+            self.read(items)
+        except _Missing:
+            self.position, self.fields = position, fields
+
+    def _take(self, form: re.Pattern[str]) -> re.Match[str]:
+        if (match := form.match(self._text, self.position)) is None:
+            raise self.mismatch()
+        self.position = match.end()
+        return match
+
+    def _field(self, field: _Field, is_adjacent: bool) -> None:
+        letter, fields = field.letter, self.fields
+        if letter in "XxZ" and not (letter == "Z" and self._is_legacy):
+            offset = _zone_of(self._take(_OFFSET_TEXT)[0])
+            assert isinstance(offset, int)
+            fields.offset_s = offset
+        elif letter in "VRzZ":
+            name = self._take(_ZONE_TEXT)[0]
+            fields.zone = zone_from_text(name) if letter == "R" else _zone_of(name)
+        elif letter == "f":
+            fields.numbers["n"] = int((self._take(_FRACTION_TEXT)[1] or "").ljust(9, "0"))
+        elif letter == "S":
+            fields.numbers["n"] = int(self._digits(field.width, field.width).ljust(9, "0")[:9])
+        elif field.names is not None:
+            fields.numbers[letter] = self._name(field)
+        else:
+            fields.numbers[letter] = self._number(field, is_adjacent)
+
+    def _digits(self, least: int, most: int, sign: str = "") -> str:
+        return self._take(re.compile(f"{sign}[0-9]{{{least},{most}}}"))[0]
+
+    def _name(self, field: _Field) -> int:
+        for width in (4, 3) if self._is_legacy else (field.width,):
+            for number, name in (field._replace(width=width).names or {}).items():
+                if self._text[self.position : self.position + len(name)].lower() == name.lower():
+                    self.position += len(name)
+                    return number
+        raise self.mismatch()
+
+    def _number(self, field: _Field, is_adjacent: bool) -> int:
+        letter, width = field
+        is_year = letter in "yuY"
+        is_fixed = is_adjacent or (not self._is_legacy and width == 2 and letter != "D")
+        least = 1 if self._is_legacy else width
+        most = width if is_fixed else max(width, 10)
+        digits = self._digits(least, most, "[+-]?" * is_year + " *" * self._is_legacy)
+        number = int(digits.replace(" ", ""))
+        if is_year and len(digits) == 2 and (width == 2 or (width == 1 and self._is_legacy)):
+            return self._first_year + (number - self._first_year) % 100
+        return number
+
+
+def _zone_of(text: str) -> Zone:
+    if text in _ZONE_HOURS:
+        return _ZONE_HOURS[text] * 3600
+    return zone_from_text(text[3:] if text[:4] in ("GMT+", "GMT-", "UTC+", "UTC-") else text)
