@@ -24,6 +24,7 @@ __all__ = [
     "SchemaFault",
     "StatementTimedOut",
     "StillConnected",
+    "ValidationFailed",
     "argument_error",
     "arithmetic_error",
     "syntax_error",
@@ -115,6 +116,13 @@ class ProcedureCallFailed(CypherError):
 
     def __init__(self, message: str) -> None:
         super().__init__("ProcedureError", "ProcedureCallFailed", message)
+
+
+class ValidationFailed(ProcedureCallFailed):
+    """A guard has failed. Programs match the end of the message, so it never gets a position."""
+
+    def locate(self, statement: str) -> Self:
+        return self
 
 
 SchemaFault = Literal[

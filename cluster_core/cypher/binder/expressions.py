@@ -22,6 +22,7 @@ __all__ = [
     "bind",
     "bind_condition",
     "conjuncts",
+    "has_guard",
     "is_aggregate",
     "is_random",
     "slots_of",
@@ -96,6 +97,7 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if not call.arguments and (slot := scope.info.csv_slots.get(call.name)) is not None:
         scope.info.uses.append(slot)
         return Slot(slot, start=call.start, end=call.end)
+    scope.info.has_guards |= function.is_guard
     return _with_arguments(call, function, scope, lift)
 
 
@@ -175,6 +177,13 @@ def is_aggregate(expression: Expression) -> bool:
 def is_random(expression: Expression) -> bool:
     return any(
         isinstance(it, Call) and it.name in FUNCTIONS and FUNCTIONS[it.name].random
+        for it in expression.walk()
+    )
+
+
+def has_guard(expression: Expression) -> bool:
+    return any(
+        isinstance(it, Call) and it.name in FUNCTIONS and FUNCTIONS[it.name].is_guard
         for it in expression.walk()
     )
 

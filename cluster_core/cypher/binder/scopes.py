@@ -52,6 +52,8 @@ class StatementInfo:
     writes_in_transactions: int = 0
     has_element_parameters: bool = False
     """Parameters may contain nodes and relationships, as those from a procedure do."""
+    has_guards: bool = False
+    """It calls a function or procedure for the error that this may raise."""
     depth: int = 0
     reads_files: bool = False
     csv_slots: Mapping[str, int] = field(default_factory=dict)

@@ -85,6 +85,8 @@ class Function(Signature):
     """The body takes a :class:`Meter` before ``takes``. It cannot also need the context."""
     random: bool = False
     """Two calls in one statement can return different values."""
+    is_guard: bool = False
+    """It is called for the error that it may raise, so a plan must not avoid the call."""
     reads_records: bool = False
     """The body reads an argument's labels, properties or CID, and so may raise ``NotLoaded``."""
 

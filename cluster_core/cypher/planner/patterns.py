@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Graph, Link, NamedPath
-from cluster_core.cypher.binder.expressions import is_random, slots_of
+from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition, Pattern
@@ -102,6 +102,8 @@ class _GraphPlanner:
 
     def plan(self, merging: bool) -> Supply:
         builder = self.builder
+        if any(not it.needs and has_guard(it.expression) for it in self.pending):
+            self._filter(self._take_ready(), builder, builder.rows)  # even if nothing matches
         if self._count_in_store():
             return self.supply
         moves = best_order(self.pattern, builder.statement.estimates, builder.rows, seeks=merging)

@@ -15,7 +15,7 @@ from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
-from cluster_core.cypher.runtime.operators.updates import OrderedStage
+from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.scan.plan import OrderBy
 
@@ -38,6 +38,10 @@ class Statement:
     """The number of slots in a row."""
     nested: Callable[[Nested, PlanBuilder], Evaluator]
     dependencies: Dependencies
+    has_guards: bool = False
+    """Calls such as ``apoc.util.validate`` must see every row that their clause gets."""
+    has_written: bool = False
+    """An operator planned so far writes."""
     id_aliases: set[int] = field(default_factory=set)
     """The slots that hold a result of ``id()``."""
     lengths: dict[int, Expression] = field(default_factory=dict)
@@ -122,6 +126,7 @@ class PlanBuilder:
         kind = cast("type[Stage]", stage.func)
         if issubclass(kind, OrderedStage):
             stage = partial(stage, order_slot=self.order_slot)
+        self.statement.has_written |= issubclass(kind, OrderedStage | Delete)
         if issubclass(kind, InterleavingStage) and self.feeds_writes and self.statement.has_order:
             stage = partial(stage, order_tag=self.statement.slot())
         self.operators.append(

@@ -157,9 +157,9 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
             partial(sorting.Sort, keys, skip, limit, supply.presorted),
         )
     elif skip or limit:
-        builder.add(
-            "Limit" if limit else "Skip", " ".join(words), partial(rows.Window, skip, limit)
-        )
+        exhaustive = builder.statement.has_guards and builder.statement.has_written
+        stage = partial(rows.Window, skip, limit, exhaustive)
+        builder.add("Limit" if limit else "Skip", " ".join(words), stage)
 
 
 def amount_of(amount: Expression | None, consumer: str, builder: PlanBuilder) -> rows.Amount | None:

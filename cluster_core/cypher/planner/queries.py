@@ -83,6 +83,7 @@ def plan_statement(
             width,
             _nested,
             Dependencies(query, info),
+            info.has_guards,
         ),
         feeds_writes=query.writes,
     )
@@ -104,7 +105,8 @@ def _around_first_write(
 ) -> float:
     """Plan the reading prefix, and the rest for the store. Return what the cache would save."""
     statement, (clauses,) = builder.statement, query.branches
-    prefix, rest = joined(clauses[: info.prefix_clauses]), joined(clauses[info.prefix_clauses :])
+    prefix = _fused(clauses[: info.prefix_clauses], statement)
+    rest = _fused(clauses[info.prefix_clauses :], statement)
     demands = demands_on(prefix + rest, _demand_at_end(query), statement.dependencies)
     _in_turn(prefix, demands[: len(prefix)], builder)
     saving = statement.scan_cost - _MATERIALIZE_COST * builder.rows if statement.cost else -math.inf
@@ -115,6 +117,11 @@ def _around_first_write(
         statement.estimates = Estimates(graph_stats and graph_stats._replace(cached=None))
     _in_turn(rest, demands[len(prefix) :], builder)
     return saving
+
+
+def _fused(clauses: list[bound_tree.Clause], statement: Statement) -> list[bound_tree.Clause]:
+    """A fused guard would not fail for the rows that a later ``MATCH`` rejects."""
+    return clauses if statement.has_guards else joined(clauses)
 
 
 def _demand_at_end(query: bound_tree.Query) -> Demand:
@@ -140,7 +147,7 @@ def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Sup
 
 
 def _clauses(clauses: list[bound_tree.Clause], builder: PlanBuilder, last: Demand) -> Supply:
-    clauses = joined(clauses)
+    clauses = _fused(clauses, builder.statement)
     return _in_turn(clauses, demands_on(clauses, last, builder.statement.dependencies), builder)
 
 

@@ -120,6 +120,8 @@ class Procedure:
     """It commits batches by itself, like ``CALL { … } IN TRANSACTIONS``."""
     virtual: bool = False
     """It returns elements that are not stored, so its statement must not use the graph."""
+    is_guard: bool = False
+    """It may be called for the error that it raises, so a plan must not avoid the call."""
     scans_graph: bool = False
     """It may read the whole graph, so its statement waits for the column cache."""
     privilege: str | None = "read"

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.functions.apoc import collections, conversions, maps, patterns, text
+from cluster_core.cypher.functions.apoc import (
+    collections,
+    conversions,
+    dates,
+    maps,
+    patterns,
+    text,
+    validation,
+)
 
 __all__ = ["TABLE"]
 
 TABLE: Final = tuple(
     function
-    for subject in (collections, conversions, maps, patterns, text)
+    for subject in (collections, conversions, dates, maps, patterns, text, validation)
     for function in subject.TABLE
 )

@@ -1,14 +1,15 @@
-"""``apoc.util.sleep``: pauses a statement, as programs do to test their timeouts."""
+"""``apoc.util``: procedures that pause a statement, or fail it."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import Final
 
+from cluster_core.cypher.functions.apoc.validation import validate
 from cluster_core.cypher.procedures.arguments import present
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.values import Kind
+from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]
 
@@ -18,7 +19,20 @@ async def _sleep(store: Store, duration: int | None) -> Records:
     return []
 
 
+async def _validate(store: Store, predicate: Datum, message: Datum, params: Datum) -> Records:
+    validate("procedure `apoc.util.validate`", present(predicate, "predicate"), message, params)
+    return []
+
+
 TABLE: Final = (
+    Procedure(
+        "apoc.util.validate",
+        {"predicate": Kind.BOOLEAN, "message": Kind.STRING, "params": Kind.LIST},
+        {},
+        _validate,
+        "Fails the statement with the message if the predicate is true.",
+        is_guard=True,
+    ),
     Procedure(
         "apoc.util.sleep",
         {"duration": Kind.INTEGER},

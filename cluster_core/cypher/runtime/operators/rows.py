@@ -208,6 +208,8 @@ class Window(BatchStage):
 
     skip: Amount | None
     limit: Amount | None
+    exhaustive: bool = False
+    """It reads all of its input, so that a guard after a write checks every row."""
     bounds: tuple[int, int | None] | None = None
     seen: int = 0
     seen_by_outer_row: Array | None = None
@@ -218,8 +220,8 @@ class Window(BatchStage):
             yield batch.where(self._within_each(self.outer, batch, begin, end))
             return
         before, self.seen = self.seen, self.seen + len(batch)
-        self.satisfied = end is not None and self.seen >= end
-        yield batch.slice(max(begin - before, 0), None if end is None else end - before)
+        self.satisfied = end is not None and self.seen >= end and not self.exhaustive
+        yield batch.slice(max(begin - before, 0), None if end is None else max(end - before, 0))
 
     def _within_each(self, outer: OuterRows, batch: Batch, begin: int, end: int | None) -> Array:
         if self.seen_by_outer_row is None:
@@ -229,7 +231,7 @@ class Window(BatchStage):
         owners, seen = outer.owners(batch), self.seen_by_outer_row
         places = seen.take(owners) + outer.ranks(owners)
         seen += np.bincount(owners, minlength=len(seen))
-        self.satisfied = end is not None and seen.min() >= end
+        self.satisfied = end is not None and seen.min() >= end and not self.exhaustive
         return within(places, begin, end)
 
 
