@@ -7,6 +7,7 @@ from collections.abc import (
     AsyncGenerator,
     Awaitable,
     Callable,
+    Collection,
     Hashable,
     Iterable,
     Iterator,
@@ -287,21 +288,21 @@ class GraphView:
         A chunk that is half decoded is completed, since no statement reads a deleted row.
         """
         column = self._columns[table, name]
-        filled = await self._fill(table, rows[column.undecoded(rows)], name)
+        filled = await self._fill(table, rows[column.undecoded(rows)], [name])
         for chunk in column.pages.chunks_of(rows).tolist():
             if len(rest := column.rest_of(chunk)):
-                filled |= await self._fill(table, rest, name)
+                filled |= await self._fill(table, rest, filled)
             for other in filled:
                 await self._columns[table, other].save(chunk)
 
-    async def _fill(self, table: Table, rows: Array, name: str) -> dict[str, None]:
-        """Decode ``name``, and the statement's other properties that occur. Return their names."""
-        filled = {name: None}
+    async def _fill(self, table: Table, rows: Array, names: Collection[str]) -> dict[str, None]:
+        """Decode ``names``, and the statement's other properties that occur. Return all of them."""
+        filled = dict.fromkeys(names)
         self.generation.file.budget.make_room(_DECODED_ROW_BYTES * len(rows))
         async with aclosing(self.properties(table, rows)) as runs:
             async for some, decoded in runs:
-                present = [other for other in self._names if other != name and other in decoded[0]]
-                for other in (name, *present):
+                present = [other for other in self._names if other in decoded[0]]
+                for other in dict.fromkeys((*names, *present)):
                     (await self._column(table, other)).fill(some, [it.get(other) for it in decoded])
                     filled[other] = None
                 await self.spend(len(some))

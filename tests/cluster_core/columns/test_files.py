@@ -144,6 +144,7 @@ async def test_a_saved_column_is_not_decoded_again(path, monkeypatch):
     days = "MATCH (b:B) RETURN sum(b.n), max(b.day), max(b.place.x), max(b.text), max(b.tags)"
     async with started(path, 1 << 20) as node:
         await rows_of(node, "MATCH (a:A)-[:T]->(b) SET b += properties(a)")
+        await rows_of(node, "MATCH (a:A) REMOVE a.day")  # in the chunk that both labels share
         node.node.default.statements.columns._discard()
         expected = await rows_of(node, days)
     decoded, payloads = [], Table.payloads
