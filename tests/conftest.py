@@ -27,6 +27,8 @@ settings.load_profile("repeatable")
 # These tests download from registries and take minutes, so they run only when named.
 collect_ignore = ["installed"]
 
+pytest_plugins = ["tests.seeded_servers"]
+
 Report = pytest.TestReport | pytest.CollectReport
 
 SLOW_TIMEOUT_S = 600

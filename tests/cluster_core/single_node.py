@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from random import Random
 from typing import Literal, cast
 
 from cluster_core.cluster import KotobaCluster
@@ -14,28 +13,14 @@ from cluster_core.errors import KotobaError
 from cluster_core.graph.requests.operations import BatchOperation, Operation, OperationResult
 from cluster_core.scan.plan import Count
 from cluster_core.scan.results import CountRow
-from tests.seeds import SEED
 
 __all__ = ["count", "digests", "execute", "single_node"]
-
-
-class _SeededNonces(Random):
-    """Gives entities the same ids in every run, because sampled statistics, and with them plans,
-    depend on ids. Timers draw from another sequence: how often they do depends on the machine.
-    """
-
-    def __init__(self) -> None:
-        super().__init__(SEED)
-        self._nonces = Random(SEED)
-
-    def randbytes(self, n: int) -> bytes:
-        return self._nonces.randbytes(n)
 
 
 @asynccontextmanager
 async def single_node(config: ClusterConfig) -> AsyncIterator[KotobaCluster]:
     """A node that is ready, and is stopped in the end."""
-    node = KotobaCluster("node1", config, random=_SeededNonces())
+    node = KotobaCluster("node1", config)
     await node.start("node1:1")
     try:
         await node.ready()

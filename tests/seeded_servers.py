@@ -1,0 +1,62 @@
+"""A pytest plugin that seeds the servers which tests start in their own process.
+
+Entity ids decide the order of rows, sampled statistics and plans, so with random ids a test can
+fail by chance. Here they depend on the test or fixture that creates the entities, and not on the
+tests that the same xdist worker has run before it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
+from itertools import count
+from random import Random
+from types import SimpleNamespace
+from weakref import WeakSet
+
+import pytest
+
+from tests.seeds import SEED
+
+_generators: WeakSet[_SeededNonces] = WeakSet()
+
+
+class _SeededNonces(Random):
+    """Draws ids from a sequence of their own: how often timers draw depends on the machine."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self._name, self._nonces, self._uses = name, Random(name), Counter()
+        _generators.add(self)
+
+    def reseed(self, user: str) -> None:
+        """Start a sequence for a test or fixture. None repeats, so ids stay unique."""
+        self._uses[user] += 1
+        self._nonces.seed(f"{self._name} {user} {self._uses[user]}")
+
+    def randbytes(self, n: int) -> bytes:
+        return self._nonces.randbytes(n)
+
+
+@contextmanager
+def _seeded(user: str) -> Iterator[None]:
+    for generator in list(_generators):
+        generator.reseed(user)
+    numbers = count()
+    module = SimpleNamespace(Random=lambda: _SeededNonces(f"{SEED} {user} {next(numbers)}"))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cluster_core.server.lifecycle.random_module", module)
+        yield
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, object, object]:
+    with _seeded(f"{request.node.nodeid} {request.fixturename}"):
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    with _seeded(item.nodeid):
+        return (yield)
