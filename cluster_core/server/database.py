@@ -247,6 +247,7 @@ class Database:
             has_peers=lambda: len(self._server.member_directory.members.present) > 1,
             require_kept=self._require_kept,
             mode=self.mode,
+            catch_up=self._server.database_catalog.catch_up,
             gather_of=self._query_gather,
             in_flight=self._server.budgets.in_flight,
         )

@@ -7,7 +7,7 @@ from the client's consistency level, and picks a new one if the first proves inv
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 import msgspec
@@ -28,6 +28,7 @@ from cluster_core.errors import (
     KotobaError,
     NoLeader,
     NotFound,
+    OutcomeUnknown,
     Overloaded,
     Unavailable,
 )
@@ -64,6 +65,7 @@ class Queries:
         has_peers: Callable[[], bool],
         require_kept: Callable[[Timestamp, str], None],
         mode: Callable[[], Mode],
+        catch_up: Callable[[float], Awaitable[None]],
         gather_of: GatherFactory,
         in_flight: InFlight,
     ) -> None:
@@ -77,6 +79,7 @@ class Queries:
         self._has_peers = has_peers
         self._require_kept = require_kept
         self._mode = mode
+        self._catch_up = catch_up
         self._gather_of = gather_of
         self._in_flight = in_flight
 
@@ -216,6 +219,8 @@ class Queries:
         self, freshness: Freshness, pinned: Timestamp | None, deadline: float
     ) -> tuple[Snapshot, ServedConsistency]:
         """A snapshot and its consistency: a follower read if possible, otherwise a strong one."""
+        if self._mode().name == "following" and freshness.consistency == "strong" and not pinned:
+            await self._confirm_mode(deadline)
         while self._mode().name == "following":
             if (followed := self._standby_point(freshness, pinned)) is not None:
                 return Snapshot(followed), "follower" if pinned is None else "as_of"
@@ -238,6 +243,17 @@ class Queries:
             if oldest == freshness.session and freshness.max_staleness_ms is not None:
                 return await self._at_session(oldest, freshness.consistency, deadline)
         return await self._reads.snapshot(deadline), "strong"
+
+    async def _confirm_mode(self, deadline: float) -> None:
+        """Catch up with the meta leader, so that the local mode is as recent as this call.
+
+        A server that has missed a promotion would otherwise read below acknowledged writes.
+        """
+        try:
+            await self._catch_up(deadline)
+        except OutcomeUnknown as error:
+            why = f"cannot confirm that this cluster is still a standby: {error.detail}"
+            raise Unavailable(why) from None
 
     async def _at_session(
         self, session: Timestamp, consistency: Consistency, deadline: float

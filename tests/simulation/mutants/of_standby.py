@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.coordinator.read.queries import Queries
 from cluster_core.graph.indexes.derived import Pair
 from cluster_core.jobs.standby import driver, partitions, primary, restart_fence
 from cluster_core.jobs.standby import standby as standby_job
@@ -47,6 +48,15 @@ def hides_lost_writes_after_promotion(patch: pytest.MonkeyPatch) -> None:
     """A client that has seen more of the primary than the promoted standby has gets no error."""
     promoted = Mode.promoted
     patch.setattr(Mode, "promoted", lambda self, gap: promoted(self, (gap[1], gap[1])))
+
+
+def reads_as_a_standby_unconfirmed(patch: pytest.MonkeyPatch) -> None:
+    """A server trusts its own meta replica that the cluster is still a standby."""
+
+    async def at_once(self: Queries, deadline: float) -> None:
+        pass
+
+    patch.setattr(Queries, "_confirm_mode", at_once)
 
 
 def backfills_standby_at_local_time(patch: pytest.MonkeyPatch) -> None:
@@ -192,6 +202,13 @@ MUTANTS = [
         hides_lost_writes_after_promotion,
         "a client that has seen time beyond a promotion gets an error",
         standby.promote_in_half_a_window,
+        quick=False,
+    ),
+    _seen_by(
+        reads_as_a_standby_unconfirmed,
+        "a default read on a standby first confirms that it has not been promoted",
+        standby.read_at_a_server_that_missed_the_promotion,
+        message="misses an acknowledged write",
         quick=False,
     ),
     _seen_by(

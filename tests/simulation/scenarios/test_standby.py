@@ -47,6 +47,7 @@ def test_a_promotion_leaves_no_partially_applied_window() -> None:
         standby.build_indexes_behind,
         standby.take_a_switch_back,
         standby.promote_during_a_switch,
+        standby.read_at_a_server_that_missed_the_promotion,
         standby.lead_elsewhere,
         sources.restart_with_a_dead_follower,
     ],

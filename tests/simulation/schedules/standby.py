@@ -25,6 +25,7 @@ from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
     ReadOnly,
+    RetryError,
     Unreachable,
 )
 from cluster_core.graph.model.entities import Vertex
@@ -54,7 +55,9 @@ from tests.simulation.schedules.steps import (
     leading,
     one_in_each_partition,
     replica_of,
+    set_links,
     settle,
+    silence,
     transact,
 )
 from tests.simulation.schedules.unique_keys import until_index_is
@@ -380,6 +383,35 @@ async def promote_in_half_a_window(pair: Pair) -> None:
     (outcome,) = await asyncio.gather(asking, return_exceptions=True)
     assert isinstance(outcome, HistoryLost), "who has seen what is lost is not told"
     await create(first.nodes[0], n=0)  # it does not know of the promotion
+
+
+async def read_at_a_server_that_missed_the_promotion(pair: Pair) -> None:
+    """A server is cut off from the promotion on. Its default reads must see all writes, or fail."""
+    run, second = await Run.following(pair), pair.second
+    leader, _ = leading(second, META_GROUP)
+    late = next(node for node in second.nodes if node is not leader)
+    others = [node for node in second.nodes if node is not late]
+    await run.clients.read_once(late)
+    set_links(second, late, *others, cut=True)
+    await asyncio.sleep(5)  # the others take over its partitions
+    await leader.ask(KotobaCluster.promote)
+    await come_to(second, "promoted", "open")
+    await leader.ask(lambda cluster: cluster.execute_cypher("CREATE (:Late)"))
+
+    async def require_fresh() -> None:
+        found = await late.ask(lambda cluster: cluster.execute_cypher("MATCH (n:Late) RETURN n"))
+        assert found.rows, "a default read misses an acknowledged write"
+
+    with pytest.raises(RetryError):
+        await require_fresh()
+    weak = await ask(late, FindNodes(labels=("Account",)), consistency="eventual")
+    assert weak.statistics.consistency == "follower"
+    silenced = silence(second, towards=late)
+    silenced.add(META_GROUP)
+    set_links(second, late, *others, cut=False)
+    await second.until(lambda: len(late.cluster.node.router.rpc.peers) == 2, 30, "it reconnects")
+    second.loop.call_later(0.2, silenced.clear)
+    await require_fresh()
 
 
 async def build_indexes_behind(pair: Pair) -> None:
