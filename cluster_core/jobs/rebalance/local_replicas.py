@@ -13,8 +13,8 @@ does so late has never voted, and is like any replica that was down.
 
 At startup the records say which replicas exist. Changes are applied only once the current table is
 known, because the initial table would remove replicas that have since moved here. Even
-then, a replica is removed only by a catalog that has assigned its id: a rebuilt meta replica may
-be older than the replicas beside it.
+then, a replica is removed only by a catalog that has assigned its id, and a retired id is never
+created again: a rebuilt meta replica may be older than the replicas beside it.
 """
 
 from __future__ import annotations
@@ -204,6 +204,8 @@ class LocalReplicas:
             self._on_loaded(group)
         wanted = table.replica_at(self._host.node_id)
         if here == NOBODY and wanted is not None:
+            if wanted <= read_replica_record(self._engine, group).removed:
+                return False  # the table is older than the removal
             self._create(group, wanted)
             return True
         return wanted is None or here == wanted

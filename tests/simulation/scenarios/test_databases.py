@@ -16,6 +16,7 @@ SCHEDULES = [
     (databases.drop_while_a_server_is_down, 3),
     (databases.drop_after_a_server_is_lost, 4),
     (databases.wipe_a_founder, 3),
+    (databases.restart_with_a_catalog_from_before_the_drop, 3),
     (databases.ask_a_server_whose_catalog_lags, 3),
     (databases.lose_the_responses, 3),
     (databases.move_during_the_drop, 3),

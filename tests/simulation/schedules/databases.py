@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -16,13 +16,23 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, KotobaError, NotFound, OutcomeUnknown, Unavailable
+from cluster_core.replication.snapshots import sender
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.tenants import UNSURE, Tenant
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
 from tests.simulation.schedules.members import force_out, serves, until_gone
-from tests.simulation.schedules.steps import at_rest, leading, named, set_links, settle, silence
+from tests.simulation.schedules.steps import (
+    at_rest,
+    held,
+    leading,
+    named,
+    replica_of,
+    set_links,
+    settle,
+    silence,
+)
 
 ONE_PARTITION: Final = replace(SIM_CONFIG, partition_count=1)
 
@@ -210,6 +220,42 @@ async def wipe_a_founder(world: World) -> None:
     wiped.start()
     await world.until(lambda: serves(wiped), PATIENCE_S, "it joins")
     await finish(world, watch, tenant)
+
+
+async def restart_with_a_catalog_from_before_the_drop(world: World) -> None:
+    """A meta replica is rebuilt from a late snapshot, and its server restarts before it replays."""
+    watch, tenant = Watch(world), Tenant(world, "shop")
+    await settle(world, 1)
+    await tenant.create()
+    via, leader = leading(world, META_GROUP)
+    rebuilt, other = (node for node in world.nodes if node is not via)
+    server, group = rebuilt.cluster.node, world.groups.stop
+    await tenant.write(rebuilt)
+    with held(sender._Outgoing, "run"):
+        await via.ask(
+            lambda cluster: _call(
+                cluster.node.outgoing.rebuild, leader, replica_of(rebuilt, META_GROUP).id
+            )
+        )
+        await drop(via, "shop")
+        await world.until(lambda: not server._local_replicas.holds(group), 5, "it is deleted")
+        server.incoming._open_replica = lambda group: None
+        await rebuilt.ask(
+            lambda _: _call(server.comparison._withdraw, replica_of(rebuilt, META_GROUP))
+        )
+    await world.until(lambda: server.incoming.installed > 0, 5, "it is rebuilt", every=0.001)
+    await rebuilt.engine.sync()
+    await rebuilt.crash()
+    set_links(world, rebuilt, via, other, cut=True)
+    rebuilt.start()
+    await asyncio.sleep(2)
+    assert rebuilt.cluster.node.database_catalog.find("shop"), "the catalog is not older"
+    assert not rebuilt.cluster.node._local_replicas.holds(group), "a dropped replica returns"
+    await finish(world, watch)
+
+
+async def _call(function: Callable[..., None], *arguments: Any) -> None:
+    function(*arguments)
 
 
 async def ask_a_server_whose_catalog_lags(world: World) -> None:
