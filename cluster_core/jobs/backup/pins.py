@@ -171,11 +171,20 @@ class Pins:
             name, max(there.timestamp, timestamp or 0) if there else timestamp, None, deadline
         )
 
-    async def advance(self, name: str, timestamp: Timestamp, deadline: float) -> None:
-        """Advance and renew an existing pin. Without progress, its lease is left to expire."""
+    async def advance(
+        self, name: str, timestamp: Timestamp, deadline: float, *, always_renews: bool
+    ) -> bool:
+        """Advance and renew a pin. Only ``always_renews`` extends the lease without progress.
+
+        Returns False if there is no such pin. It is already in effect, so no partition is awaited.
+        """
         there = self._applied().pins.get(name)
-        if there is not None and there.timestamp < timestamp:
-            await self.put(name, timestamp, None, deadline)
+        if there is not None and (always_renews or there.timestamp < timestamp):
+            request = _PinRequest(
+                name, max(there.timestamp, timestamp), self._config.backup.lease_ms
+            )
+            await self._meta.ask(_PUT, request, deadline)
+        return there is not None
 
     async def remove(self, name: str, deadline: float) -> PinStatus:
         """Raises NotFound."""

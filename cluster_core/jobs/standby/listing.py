@@ -10,10 +10,10 @@ indexes stay the same, a standby that has reached N has everything up to the clo
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
-from cluster_core.common.hlc import HybridClock
+from cluster_core.common.hlc import HybridClock, first_of_ms
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.graph.model.blocks import digest_of
@@ -23,6 +23,9 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["ListedIndexes", "Listing"]
+
+STALL_MARGIN: Final = first_of_ms(60_000)
+"""Covers the changes that a standby had yet to fetch when a database lost its leader."""
 
 
 class ListedIndexes(NamedTuple):
@@ -72,6 +75,19 @@ class Listing:
             del self._logs[dropped]
             self._indexes.pop(dropped, None)
         return list(map(self._listed, live.values()))
+
+    def has_stalled_by(self, needed: Timestamp) -> bool:
+        """True if a database has closed no time much after ``needed``.
+
+        It is then this cluster that keeps a standby at ``needed`` from advancing, for example
+        because that database has no leader. A standby does not follow one that is being restored.
+        """
+        return any(
+            self._closed.newest(group).timestamp <= needed + STALL_MARGIN
+            for info in self._others.catalog.list()
+            if self._others.open(info).meta.mode().name != "restoring"
+            for group in info.partitions.groups
+        )
 
     def _listed(self, info: DatabaseInfo) -> ListedDatabase:
         points = list(map(self._closed.newest, info.partitions.groups))

@@ -192,8 +192,9 @@ class Primary:
             partition, None, asked.upto, cursor, deadline, database=asked.database
         )
         if asked.renews:
-            needed = min(asked.needed or asked.upto, asked.upto)
-            await self._backups.pins.keep(pin_of(asked.follower), needed, deadline)
+            pin, needed = pin_of(asked.follower), min(asked.needed or asked.upto, asked.upto)
+            if not await self._backups.pins.advance(pin, needed, deadline, always_renews=True):
+                await self._backups.pins.keep(pin, needed, deadline)
         place = None if page.cursor is None else (partition, page.cursor)
         return replace(answer, upto=asked.upto, pages=[page.packed], place=place)
 
@@ -206,14 +207,19 @@ class Primary:
         """
         info = self._require_followable(asked)
         closed = self._closed.among(info.partitions.groups)
+        if asked.renews:
+            needed = min(asked.needed or asked.after, asked.after)
+            await self._backups.pins.advance(
+                pin_of(asked.follower),
+                needed if asked.after <= closed else 0,
+                deadline,
+                always_renews=self._listing.has_stalled_by(needed),
+            )
         upto = asked.upto or max(asked.after, min(closed, asked.after + asked.span))
         if upto > asked.after:
             span = Span(self._cluster_id, asked.after, upto)
             pages, place = await self._changes.pages(info, span, asked.place, deadline)
             answer = replace(answer, pages=pages, place=place)
-        if asked.renews and asked.after <= closed:
-            needed = min(asked.needed or asked.after, asked.after)
-            await self._backups.pins.advance(pin_of(asked.follower), needed, deadline)
         catalog = await self._others.open(info).indexes.newest(deadline)
         listed = self._listing.indexes(info.id, catalog, asked.after)
         indexes = [] if listed.digest == asked.indexes_digest else listed.indexes

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from cluster_core.common.hlc import first_of_ms
 from cluster_core.jobs.backup.pins import Pins
-from cluster_core.jobs.standby import protocol
+from cluster_core.jobs.standby import listing, protocol
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import standby_databases as schedules
@@ -44,3 +47,19 @@ def test_a_database_is_followed_although_its_leader_is_late_to_adopt_the_pin(mon
 def test_an_unfinished_bulk_load_does_not_stall_the_standby(monkeypatch) -> None:
     monkeypatch.setattr(protocol, "RENEW_EVERY_S", 1.0)
     play(1, in_pair(schedules.follow_past_an_unfinished_load), config=TWO_PARTITIONS, nodes=1)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("schedule", "nodes"),
+    [(schedules.follow_through_an_outage_of_one_database, 3), (schedules.stall_one_mirror, 1)],
+)
+def test_the_pin_expires_only_if_the_standby_is_what_stalls(monkeypatch, schedule, nodes) -> None:
+    monkeypatch.setattr(protocol, "RENEW_EVERY_S", 1.0)
+    monkeypatch.setattr(listing, "STALL_MARGIN", first_of_ms(2_000))
+    config = replace(
+        TWO_PARTITIONS,
+        backup=replace(TWO_PARTITIONS.backup, lease_ms=8_000),
+        replication=replace(TWO_PARTITIONS.replication, history_retention_ms=5_000),
+    )
+    play(1, in_pair(schedule), config=config, nodes=nodes)

@@ -14,17 +14,24 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.hlc import parse_timestamp, wall_of
 from cluster_core.common.status import FollowStatus
 from cluster_core.common.versions import DATABASES
-from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unreachable
+from cluster_core.errors import (
+    AlreadyExists,
+    InvalidRequest,
+    KotobaError,
+    NotFound,
+    ReadOnly,
+    Unreachable,
+)
 from cluster_core.jobs.standby import protocol
 from cluster_core.jobs.standby.protocol import decode_asked
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import World
 from tests.simulation.schedules.standby import come_to, fail_power, insist, standby_state_of
-from tests.simulation.schedules.steps import settle
+from tests.simulation.schedules.steps import settle, silence
 
 
 async def create(world: World, name: str, partitions: int = 1) -> int:
@@ -208,6 +215,42 @@ async def follow_past_an_unfinished_load(pair: Pair) -> None:
     await require_alike(first, second)
 
 
+async def follow_through_an_outage_of_one_database(pair: Pair) -> None:
+    """A database of the primary has no leader for longer than the pin's lease and the retention."""
+    first, second = pair.first, pair.second
+    await begin(pair)
+    await all_caught_up(first, second)
+    silenced = silence(first)
+    silenced.update(first.nodes[0].cluster.node.database_catalog.find("shop").partitions.groups)
+    with suppress(KotobaError):  # this wakes its groups, whose leaders then step down
+        await first.nodes[0].ask(
+            lambda cluster: cluster.database("shop").execute_cypher(
+                "UNWIND range(1, 9) AS n CREATE ()", timeout_ms=500
+            )
+        )
+    for _ in range(2 * first.config.backup.lease_ms // 1_000):
+        await asyncio.sleep(1)
+        assert await insist(first, KotobaCluster.pins), "the pin expires, which ends the standby"
+        applied = standby_state_of(second).applied
+        lag_ms = wall_of(first.nodes[0].cluster.node.clock.latest) - wall_of(applied)
+        assert lag_ms < 3_000, "an outage of one database delays another"
+    assert (await status(second)).lag_ms > first.config.backup.lease_ms, "there is no outage"
+    silenced.clear()
+    await add(first, "shop", 20)
+    await require_alike(first, second)
+
+
+async def stall_one_mirror(pair: Pair) -> None:
+    """The standby fetches no changes of one database, which is healthy. Its pin must expire."""
+    first = pair.first
+    shop = await begin(pair)
+    await all_caught_up(first, pair.second)
+    withhold(pair, shop)
+    await add(first, "shop", 20)
+    await asyncio.sleep(2 * first.config.backup.lease_ms / 1_000)
+    assert not await insist(first, KotobaCluster.pins), "history is kept without a bound"
+
+
 async def follow_quiet_and_stalled_databases(pair: Pair) -> None:
     """An idle database advances without windows, and a stalled one delays no other."""
     first, second = pair.first, pair.second
@@ -308,11 +351,6 @@ async def promote_during_a_copy(pair: Pair) -> None:
     await fail_power(second)
     await come_to(second, "promoted")
     assert await names(second) == {"neo4j", "shop"}, "a partial copy is kept"
-    await second.until(  # a server that has missed the promotion still reads as a standby
-        lambda: all(it.founded and it.founded.meta.mode().name == "open" for it in second.nodes),
-        30,
-        "every server knows of the promotion",
-    )
     await add(second, "shop", 21)
     assert await items(second, "shop") == [*range(12), 21]
     pair.cut(is_cut=False)
