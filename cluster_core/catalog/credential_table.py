@@ -116,6 +116,10 @@ class CredentialTable:
         self._current_at: float | None = None
         """An event-loop time before which every committed change is in ``_table``."""
         self._swapping = asyncio.Lock()
+        self.enforcers: Final[list[Callable[[Principals], None]]] = []
+        """Each ends the work that has lost its privileges. It is called after each change, and
+        periodically for work that was authorized just before one.
+        """
         meta.serve(_NEWEST, self._serve_table)
         meta.serve(_KNOWN, self._serve_known)
         meta.serve(_SWAP, self._serve_swap)
@@ -161,6 +165,12 @@ class CredentialTable:
         """Adopt a committed table if it is newer. A response has None for an unchanged one."""
         if table is not None and table.version > self._table.version:
             self._table, self._principals = table, Principals(table.credentials)
+            self._enforce()
+
+    def _enforce(self) -> None:
+        if not self._principals.is_open:
+            for enforcer in self.enforcers:
+                enforcer(self._principals)
 
     async def run(self) -> None:
         """Keep the table current, until cancelled."""
@@ -168,6 +178,7 @@ class CredentialTable:
         while True:
             asked = loop.time()
             await self._ask_for_news(asked)
+            self._enforce()
             await asyncio.sleep(max(0.0, asked + ASK_EVERY_S - loop.time()))
 
     async def _ask_for_news(self, now: float) -> None:

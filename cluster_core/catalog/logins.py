@@ -126,8 +126,7 @@ class Logins:
 
         Returns None once the user is dropped or suspended, or has another password.
         """
-        current = self._table.principals(may_be_old=may_be_old).of_user(principal.name)
-        return current if current and current.password_id == principal.password_id else None
+        return self._table.principals(may_be_old=may_be_old).current(principal)
 
     def _fingerprint(self, name: str, password: str, stored: PasswordHash) -> bytes:
         text = f"{len(name)}:{name}{password}".encode(errors="surrogatepass")

@@ -19,6 +19,7 @@ from cluster_core.catalog.credentials import (
     Grant,
     Role,
     User,
+    id_of,
 )
 from cluster_core.common.principals import (
     ALL_DATABASES,
@@ -48,15 +49,15 @@ class Principals:
         self.is_open: Final = credentials.is_open
         self.users: Final = {user.name: user for user in accounts.users}
         self.roles: Final = accounts.roles_by_name()
-        self._keys = {key.digest[:8]: (key, key_principal(key)) for key in credentials.keys}
+        self._keys = {key.id: (key, key_principal(key)) for key in credentials.keys}
         for limited in accounts.limited_keys:
             key = limited.key
-            self._keys[key.digest[:8]] = key, key_principal(key, limited.databases)
+            self._keys[key.id] = key, key_principal(key, limited.databases)
         self._resolved: dict[str, Principal] = {}
 
     def of_key(self, digest: Digest) -> tuple[ApiKey, Principal] | None:
         """Return the key with this SHA-256, which may have expired, and its principal."""
-        found = self._keys.get(digest[:8])
+        found = self._keys.get(id_of(digest))
         return found if found is not None and compare_digest(found[0].digest, digest) else None
 
     def of_user(self, name: str) -> Principal | None:
@@ -65,6 +66,14 @@ class Principals:
         if principal is None and (user := self.users.get(name)) and not user.is_suspended:
             principal = self._resolved[name] = self._resolve(user)
         return principal
+
+    def current(self, principal: Principal) -> Principal | None:
+        """Return the present state of a principal, or None if its credentials were revoked."""
+        if not principal.is_user:
+            found = self._keys.get(principal.id)
+            return None if found is None else found[1]
+        user = self.of_user(principal.name)
+        return user if user and user.password_id == principal.password_id else None
 
     def _resolve(self, user: User) -> Principal:
         roles = (*user.roles, PUBLIC)

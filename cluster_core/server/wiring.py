@@ -357,6 +357,7 @@ class Subsystems(ABC):
             self.rpc,
             lambda: self.member_directory.members.present,
         )
+        self.credentials.enforcers.append(self.activity.local.terminate_revoked)
 
     def _wire_databases(self, meta: MetaGroup) -> None:
         """Open the default database, whose reads the approval of store repairs depends on."""

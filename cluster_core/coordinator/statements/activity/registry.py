@@ -18,6 +18,7 @@ from itertools import count, islice
 from math import inf, isfinite
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from cluster_core.catalog.principals import Principals
 from cluster_core.common.activity import (
     ClientInfo,
     RunningTransaction,
@@ -26,6 +27,7 @@ from cluster_core.common.activity import (
 from cluster_core.common.cancellation import Timeout, Timers
 from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.ports import Clock
+from cluster_core.common.principals import Privilege
 from cluster_core.common.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.types import NodeId
 from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
@@ -86,6 +88,18 @@ class ActivityRegistry:
             if activity.database == database:
                 activity.terminate(reason)
 
+    def terminate_revoked(self, principals: Principals) -> None:
+        """Terminate the transactions whose credentials or used privileges have been revoked."""
+        for activity in list(self.running.values()):
+            before = activity.client.principal
+            if before.id and "access" in activity.privileges:
+                now = principals.current(before)
+                if now is None or not all(
+                    now.is_admin if used == "admin" else now.may(used, activity.database)
+                    for used in activity.privileges
+                ):
+                    activity.terminate("because its credentials or privileges were revoked")
+
 
 class Activity:
     """A running transaction: its current statement, its progress and its termination."""
@@ -102,6 +116,8 @@ class Activity:
     on_terminate: Callable[[], None] | None = None
     reason: str | None = None
     """Why the transaction was terminated."""
+    privileges: frozenset[Privilege | Literal["admin"]] = frozenset()
+    """The privileges that its statements have needed."""
 
     def __init__(
         self, registry: ActivityRegistry, client: ClientInfo, database: str, outer: Activity | None
@@ -130,6 +146,7 @@ class Activity:
 
     def begin_statement(self, statement: Statement) -> None:
         self._statement, self._statement_number = statement, next(self._registry.numbers)
+        self.privileges = self.privileges.union(statement.program.requirements.privileges)
         self._statement_began_s = self._registry.clock.steady_s()
 
     def end_statement(
