@@ -289,6 +289,13 @@ class CredentialTable:
             _write(draft, before, after)
             draft.put(_BORROWED_KEY, labels)
 
+    def revoke_database(self, draft: Draft, evaluation: Evaluation, name: str) -> None:
+        """Revoke all that names a database, as part of ``draft``, which drops it."""
+        before = self._newest(evaluation)
+        accounts = before.accounts.without_database(name)
+        if accounts != before.accounts:
+            _write(draft, before, Credentials(before.keys, accounts))
+
     def mark_all_borrowed(self, draft: Draft, evaluation: Evaluation) -> None:
         """Mark all credentials as borrowed, so that the new primary controls their revocation."""
         draft.put(_BORROWED_KEY, _labels_of(self._newest(evaluation).credentials))

@@ -136,6 +136,18 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     def roles_by_name(self) -> dict[str, UserRole]:
         return BUILT_IN_ROLES | {role.name: role for role in self.roles}
 
+    def without_database(self, name: str) -> Accounts:
+        """Return these without the grants on a database, and the keys that were limited to it."""
+        roles = (
+            replace(role, grants=tuple(grant for grant in role.grants if grant.database != name))
+            for role in self.roles
+        )
+        limited = (
+            replace(key, databases=tuple(other for other in key.databases if other != name))
+            for key in self.limited_keys
+        )
+        return Accounts(self.users, tuple(roles), tuple(key for key in limited if key.databases))
+
     def by_label(self) -> dict[str, LimitedKey | User | UserRole]:
         return {
             **{_limited_label(limited): limited for limited in self.limited_keys},

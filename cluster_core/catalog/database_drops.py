@@ -22,6 +22,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo, DatabaseRow, Quorum
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
@@ -62,6 +63,7 @@ class DatabaseDrops:
         router: Router,
         placements: Placements,
         members: Members,
+        credentials: CredentialTable,
         *,
         follow: Callable[[], None],
         holds: Callable[[GroupId], bool],
@@ -71,6 +73,7 @@ class DatabaseDrops:
         self._placements = placements
         self._table = placements.databases
         self._members = members
+        self._credentials = credentials
         self._follow = follow
         self._holds = holds
         self.cleanups: Final[list[Callable[[DatabaseInfo], Awaitable[None]]]] = []
@@ -109,8 +112,14 @@ class DatabaseDrops:
 
     # At the meta leader.
 
-    async def begin(self, replica: Replica, evaluation: Evaluation, row: DatabaseRow) -> None:
-        """Take step 1. Call it in the turn in which :meth:`Placements.leading` returned."""
+    async def begin(
+        self, replica: Replica, evaluation: Evaluation, row: DatabaseRow, *, revokes: bool
+    ) -> None:
+        """Take step 1. Call it in the turn in which :meth:`Placements.leading` returned.
+
+        With ``revokes``, the same entry revokes the grants on the name. A standby's mirror and an
+        abandoned restore keep them, since they are meant for the next copy.
+        """
         first = dict(row.first_tables())
         tables = {group: self._placements.newest(evaluation, group) for group in first}
         quorums = {_quorum(table, first[group]) for group, table in tables.items()}
@@ -124,6 +133,8 @@ class DatabaseDrops:
         )
         for group in tables:
             draft.delete(keys.placement(META_GROUP, group))
+        if revokes:
+            self._credentials.revoke_database(draft, evaluation, row.info.name)
         await self._meta.propose(replica, draft)
 
     async def advance(self, database: DatabaseId) -> list[NodeId]:

@@ -362,7 +362,7 @@ class Databases:
         replica, evaluation = await self._placements.leading()
         row = self._table.rows.get(database)
         if row is not None and row.info.is_live:
-            await self._drops.begin(replica, evaluation, row)
+            await self._drops.begin(replica, evaluation, row, revokes=False)
 
     async def _serve_create(self, peer: NodeId, request: _Create) -> _Created:
         replica, evaluation = await self._placements.leading()
@@ -447,7 +447,7 @@ class Databases:
         if row is not None and row.info.is_live:
             if not request.in_any_mode:
                 await _refusing(replica, evaluation)
-            await self._drops.begin(replica, evaluation, row)
+            await self._drops.begin(replica, evaluation, row, revokes=True)
         return await self._drops.advance(request.id)
 
 

@@ -336,7 +336,13 @@ class Subsystems(ABC):
         """Create the commands that create and drop databases."""
         local = self._local_replicas
         self.database_drops = DatabaseDrops(
-            meta, self.router, self.placements, self.members, follow=local.follow, holds=local.holds
+            meta,
+            self.router,
+            self.placements,
+            self.members,
+            self.credentials,
+            follow=local.follow,
+            holds=local.holds,
         )
         self.database_catalog = Databases(
             meta,
