@@ -152,7 +152,7 @@ async def test_transactions_are_listed_with_their_database_while_it_is_accessibl
     await add_user(admin, "bob", "ACCESS ON DATABASE crm")
     listing = "SHOW TRANSACTIONS YIELD database, transactionId WHERE database = 'crm'"
     async with connect(server, "bob") as bob, bob.session(database="crm") as session:
-        await (await session.begin_transaction()).run("RETURN 1")
+        await session.begin_transaction()  # it uses no privilege yet, so it outlasts the revocation
         ((_, begun),) = await rows(bob, listing)
         await rows(admin, "REVOKE ACCESS ON DATABASE crm FROM bob")
         terminate = f"TERMINATE TRANSACTION '{begun}' YIELD message"
