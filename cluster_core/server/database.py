@@ -287,6 +287,7 @@ class Database:
         self.clearing = BulkDelete(self.queries, self.writes)
 
     def _wire_change_feed(self) -> None:
+        info = self._server.database_catalog.by_id(self.id)
         self.feed = Feed(
             self.router,
             self._server.closed,
@@ -296,6 +297,7 @@ class Database:
             self.bus,
             self._require_kept,
             self.mode,
+            info.created_at if info else 0,
         )
 
     def _wire_restores(self) -> None:

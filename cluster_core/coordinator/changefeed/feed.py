@@ -33,7 +33,7 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.hlc import HybridClock
+from cluster_core.common.hlc import HybridClock, format_timestamp
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
@@ -167,9 +167,11 @@ class Feed:
         bus: EventBus,
         require_kept: Callable[[Timestamp, str], None],
         mode: Callable[[], Mode],
+        created_at: Timestamp,
     ) -> None:
         self._router = router
         self._closed = closed
+        self._created_at = created_at
         self._sources = Sources(router, closed, mode)
         self._engine = engine
         self._clock = clock
@@ -238,7 +240,7 @@ class Feed:
     def _begin(self) -> None:
         """Start at the lowest closed timestamp. All future writes are above it."""
         now = self._closed_everywhere()
-        if now and now >= self._sources.begins:
+        if now and now >= max(self._sources.begins, self._created_at):
             self._bus.resolved = now
             self._bus.publish(Resolved(timestamp=now))
 
@@ -250,13 +252,16 @@ class Feed:
     def resume(self, subscription: Subscription) -> None:
         """Start the catch-up of a subscription that begins in the past.
 
-        Raises HistoryLost, or InvalidRequest if it begins in the future.
+        Raises HistoryLost, HistoryCollected, or InvalidRequest if it begins in the future.
         """
         since = subscription.behind
         if since is None:
             return
         with suppress(ClockCeiling):  # wait for timestamps from while this server was down
             self._clock.require_come(since, margin_ms=self._offset_ms_max, where="since")
+        if since < self._created_at:  # the subscriber may hold the graph of a dropped namesake
+            created = format_timestamp(self._created_at)
+            raise HistoryCollected(f"this database exists since {created}", kept_since=created)
         self._require_kept(since, "this reader")
         self._start_catching_up(subscription)
 
