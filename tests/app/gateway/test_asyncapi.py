@@ -10,6 +10,7 @@ import pytest
 from openapi_schema_validator import OAS31Validator
 
 from cluster_core.graph.model.events import Change, ClusterEvent, Event, EventType, Resolved
+from kotoba_server.gateway.access.roles import ROUTES, WEBSOCKET
 from kotoba_server.gateway.openapi_export import ASYNCAPI_PATH, asyncapi_text
 from kotoba_server.gateway.routes.events import event_json
 from kotoba_server.gateway.schemas.asyncapi import asyncapi_document
@@ -29,6 +30,15 @@ def test_the_exported_file_is_up_to_date() -> None:
 async def test_the_document_is_served_to_everybody(client: httpx.AsyncClient) -> None:
     answer = await client.get("/asyncapi.json")
     assert answer.json() == orjson.loads(ASYNCAPI_PATH.read_bytes())
+
+
+def test_every_websocket_route_has_a_channel_with_and_without_the_database_prefix() -> None:
+    paths = [path for method, path in ROUTES if method == WEBSOCKET]
+    prefixed = [f"/v1/databases/{{database}}{path[3:]}" for path in paths]
+    channels = asyncapi_document()["channels"].values()
+    assert {channel["address"] for channel in channels} == {*paths, *prefixed}
+    for channel in channels:
+        assert ("database" in channel.get("parameters", ())) == (channel["address"] in prefixed)
 
 
 def test_every_reference_resolves() -> None:

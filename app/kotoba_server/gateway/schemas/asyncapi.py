@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from cluster_core.common.release import VERSION
 from cluster_core.graph.model.events import EventType
+from kotoba_server.gateway.paths import DATABASE_PREFIX
 from kotoba_server.gateway.schemas.events import PARAMETERS, event_schemas
 
 __all__ = ["asyncapi_document"]
@@ -28,12 +29,18 @@ Later versions may add message types: ignore those that you do not know.
 | 1013 | The client read too slowly. The reason is the timestamp of the last `Resolved` sent. |
 | 4400 | A parameter is invalid; the reason names it. |
 | 4401 | The API key is missing, unknown or revoked. |
-| 4410 | The changes after `since` are no longer retained: start over. |
+| 4403 | The client may not read the database. |
+| 4404 | The database does not exist, or was dropped. |
+| 4410 | The changes after `since` are no longer retained, or precede the database: start over. |
 | 1011 | An internal error; the reason is its id in the log. |
 | 4000 + status | Any other error of the HTTP API, for example 4503 (unavailable). |
 """
 
-_CHANNEL: Final = "#/channels/events"
+_DATABASE: Final = {"description": "The name of the database, in any case", "examples": ["neo4j"]}
+_ACTIONS: Final = {
+    "send": "The server sends an event",
+    "receive": "The client sends its API key first",
+}
 _GRAPH: Final = {
     "Change": "One committed change of the graph",
     "Resolved": "Every change up to `timestamp` has been sent",
@@ -64,16 +71,17 @@ def asyncapi_document() -> dict[str, Any]:
         "defaultContentType": "application/json",
         "servers": {"plain": _server("ws"), "tls": _server("wss")},
         "channels": {
-            "events": {
-                "address": "/v1/events",
-                "title": "Events",
-                "messages": {name: _to("components/messages", name) for name in (*sent, "Key")},
-                "bindings": {"ws": {"method": "GET", "query": _query(), "bindingVersion": "0.1.0"}},
-            }
+            "events": _channel("/v1/events", "Events of the database neo4j", *sent),
+            "databaseEvents": {
+                **_channel(f"{DATABASE_PREFIX}{{database}}/events", "Events of a database", *sent),
+                "parameters": {"database": _DATABASE},
+            },
         },
         "operations": {
-            "sendEvent": _operation("send", "The server sends an event", *sent),
-            "receiveKey": _operation("receive", "The client sends its API key first", "Key"),
+            "sendEvent": _operation("events", "send", *sent),
+            "receiveKey": _operation("events", "receive", "Key"),
+            "sendDatabaseEvent": _operation("databaseEvents", "send", *sent),
+            "receiveDatabaseKey": _operation("databaseEvents", "receive", "Key"),
         },
         "components": {
             "messages": {**sent, "Key": _KEY},
@@ -112,12 +120,21 @@ def _query() -> dict[str, Any]:
     return {"type": "object", "properties": PARAMETERS, "additionalProperties": False}
 
 
-def _operation(action: str, summary: str, *messages: str) -> dict[str, Any]:
+def _channel(address: str, title: str, *sent: str) -> dict[str, Any]:
+    return {
+        "address": address,
+        "title": title,
+        "messages": {name: _to("components/messages", name) for name in (*sent, "Key")},
+        "bindings": {"ws": {"method": "GET", "query": _query(), "bindingVersion": "0.1.0"}},
+    }
+
+
+def _operation(channel: str, action: str, *messages: str) -> dict[str, Any]:
     return {
         "action": action,
-        "channel": {"$ref": _CHANNEL},
-        "summary": summary,
-        "messages": [{"$ref": f"{_CHANNEL}/messages/{name}"} for name in messages],
+        "channel": _to("channels", channel),
+        "summary": _ACTIONS[action],
+        "messages": [_to(f"channels/{channel}/messages", name) for name in messages],
     }
 
 
