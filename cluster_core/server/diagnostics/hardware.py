@@ -8,7 +8,7 @@ from typing import Final
 
 from cluster_core.common.types import name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
-from cluster_core.server.diagnostics.wording import duration, listed, shed_data_command
+from cluster_core.server.diagnostics.wording import duration, listed, make_room
 
 __all__ = [
     "clock_wrong",
@@ -84,13 +84,14 @@ def disk_failed(facts: Facts) -> Iterator[Issue]:
 def disk_full(facts: Facts) -> Iterator[Issue]:
     full = [name_of(node) for node, state in sorted(facts.disks.items()) if state == "full"]
     if full:
+        action, command = make_room(facts, full[0])
         yield Issue(
             code="disk_full",
             severity="critical",
             summary=f"the disk of {listed(full)} is full: writes are refused where a majority of "
             f"replicas has no room",
-            action="Free disk space there, or move data to other servers",
-            command=shed_data_command(facts, full[0]),
+            action=action,
+            command=command,
             nodes=full,
         )
 
@@ -103,12 +104,13 @@ def disk_nearly_full(facts: Facts) -> Iterator[Issue]:
         )
         if free < least and facts.disks.get(node, "ok") == "ok":
             name = name_of(node)
+            action, command = make_room(facts, name)
             yield Issue(
                 code="disk_nearly_full",
                 severity="warning",
                 summary=f"the disk of {name} has {free / (1 << 30):.1f} GiB left",
-                action="Free disk space there, or move data to other servers",
-                command=shed_data_command(facts, name),
+                action=action,
+                command=command,
                 nodes=[name],
             )
 

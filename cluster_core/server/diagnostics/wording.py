@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from cluster_core.common.types import NodeName
 from cluster_core.server.diagnostics.facts import Facts, PartitionFacts
 
-__all__ = ["add_server_command", "counted", "duration", "listed", "shed_data_command"]
+__all__ = ["add_server_command", "counted", "duration", "listed", "make_room"]
 
 
 def add_server_command(facts: Facts) -> str:
@@ -15,16 +15,22 @@ def add_server_command(facts: Facts) -> str:
     return f"kotoba-cluster --node-id=NAME --address=HOST:PORT --peers={facts.entrance}"
 
 
-def shed_data_command(facts: Facts, name: NodeName) -> str:
-    """Return a command that moves data off a server. If there are no more voters than replicas,
-    each holds all data, and only another server helps.
+def make_room(facts: Facts, name: NodeName) -> tuple[str, str]:
+    """Return the action for a server that is short of disk space, and the command that it explains.
+
+    If there are no more voters than replicas, each holds all data, and only another server helps.
     """
     shares = {one.node_id: one.virtual_nodes for one in facts.serving if one.role == "voter"}
     if name not in shares:  # a witness holds all data, and a lost member has no share
-        return "kotoba members"
-    if len(shares) <= facts.replication_factor:
-        return add_server_command(facts)
-    return f"kotoba members set {name} --virtual-nodes {max(1, shares[name] // 2)}"
+        other = "replace it, since no data can move off it; this shows its role and state"
+        command = "kotoba members"
+    elif len(shares) <= facts.replication_factor:
+        other = "start another server, which joins by itself and takes over some of the data"
+        command = add_server_command(facts)
+    else:
+        other = "halve its share of the data, which moves replicas to the other servers"
+        command = f"kotoba members set {name} --virtual-nodes {max(1, shares[name] // 2)}"
+    return f"Free disk space on {name}, or {other}", command
 
 
 def counted(some: Sequence[PartitionFacts], verb: str = " is| are") -> str:

@@ -434,9 +434,11 @@ def test_lowering_a_weight_is_advised_only_if_others_can_take_the_replicas() -> 
     few = with_report("node2", disk_free_bytes=0)
     (issue,) = issues_in(few)
     assert issue.command == "kotoba-cluster --node-id=NAME --address=HOST:PORT --peers=node1:7080"
+    assert "on node2, or start another server" in issue.action
     reports = {**few.reports, "node4": report()}
     (issue,) = issues_in(replace(few, members=[*few.members, member("node4")], reports=reports))
     assert issue.command == "kotoba members set node2 --virtual-nodes 50"
+    assert "halve its share" in issue.action
 
 
 @pytest.mark.parametrize("more", [{"role": "witness"}, {"state": "lost"}])
@@ -450,6 +452,7 @@ def test_a_full_disk_is_reported_for_a_server_with_no_share(more: dict[str, Any]
     ):
         (issue,) = issues_in(facts)
         assert (issue.nodes, issue.command) == (["node5"], "kotoba members")
+        assert "shows its role and state" in issue.action
 
 
 COMMANDS: Final = {issue.command: issue for facts, _ in CASES for issue in issues_in(facts)}
