@@ -114,7 +114,10 @@ async def _fall_back_to_only_database(api: Api, meter: Meter) -> None:
     answer = (await api.request("GET", "/v1/databases", accept=(404,))).json()
     if "databases" not in answer or [entry["name"] for entry in answer["databases"]] == ["neo4j"]:
         if database() != "neo4j":
-            meter.note(f"there is no database {database()}; importing into neo4j, the only one")
+            meter.note(
+                f"warning: there is no database {database()}; importing into neo4j, the only one. "
+                f"For a separate graph, first run: kotoba databases create {database()}"
+            )
         use_database(None)
 
 
