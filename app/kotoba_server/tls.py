@@ -6,6 +6,10 @@ A server's certificate identifies it by a URI among its subject alternative name
 
 Two servers talk only if both have such a name in the same cluster, from a certificate authority
 that both trust. Any other certificate of that authority, such as a client's, grants no access.
+
+Servers that start from one template, as pods do, can instead share a certificate. They are then
+configured with one of its DNS names, and accept exactly the certificates that have that name. Such
+a certificate proves membership, but not which server holds it. Other servers never accept one.
 """
 
 from __future__ import annotations
@@ -71,6 +75,8 @@ class TlsFiles:
     key: Path
     ca: Path | None = None
     """Authorities trusted to identify peers. Without it, TLS is for clients only."""
+    shared_name: str | None = None
+    """The DNS name that identifies peers instead of the URI, if they share a certificate."""
 
 
 class NodeTls:
@@ -169,22 +175,28 @@ class _Current(ssl.SSLContext):
 
 
 class _PeerContext(ssl.SSLContext):
-    """A context that completes handshakes only with servers of ``cluster``."""
+    """A context that completes handshakes only with servers of the same cluster."""
 
-    cluster: str
+    cluster: str | None
+    shared_name: str | None
+
+    def objection_to(self, certificate: Mapping[str, Any] | None) -> str | None:
+        """Return why a verified certificate is not that of a peer, or None if it is."""
+        if self.shared_name is not None:
+            # Compared literally: a wildcard for a whole domain must not make its holder a peer.
+            has_name = ("DNS", self.shared_name) in (certificate or {}).get("subjectAltName", ())
+            return None if has_name else f"lacks the name {self.shared_name}"
+        name = name_in(certificate)
+        if name is None:
+            return "does not name a server"
+        return None if name.cluster == self.cluster else f"belongs to the cluster {name.cluster}"
 
 
 class _PeerConnection(ssl.SSLObject):
     def do_handshake(self) -> None:
         super().do_handshake()
         assert isinstance(self.context, _PeerContext)
-        name = name_in(self.getpeercert())
-        if name is None or name.cluster != self.context.cluster:
-            what = (
-                "does not name a server"
-                if name is None
-                else f"belongs to the cluster {name.cluster}"
-            )
+        if what := self.context.objection_to(self.getpeercert()):
             log.warning("refused a peer: its certificate %s", what)
             raise ssl.SSLCertVerificationError(f"the certificate {what}")
 
@@ -211,20 +223,23 @@ def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
     name = name_in(certificate)
     if name is not None and name.node_id != node_id:
         raise BadCertificate(f"--tls-cert: {files.cert} names {name.node_id}, not {node_id}")
+    cluster = None if name is None else name.cluster
     from_peers = to_peers = None
     if files.ca is not None:
-        if name is None:
+        if name is None and files.shared_name is None:
             raise BadCertificate(
                 f"--tls-cert: {files.cert} names no server; see kotoba-cluster certs"
             )
-        from_peers = _peer_context(ssl.PROTOCOL_TLS_SERVER, files, name.cluster)
-        to_peers = _peer_context(ssl.PROTOCOL_TLS_CLIENT, files, name.cluster)
+        from_peers = _peer_context(ssl.PROTOCOL_TLS_SERVER, files, cluster)
+        to_peers = _peer_context(ssl.PROTOCOL_TLS_CLIENT, files, cluster)
+        if what := from_peers.objection_to(certificate):
+            raise BadCertificate(f"--tls-cert: {files.cert} {what}")
         _handshake(from_peers, to_peers, files)
     return _Loaded(
         for_clients=for_clients,
         from_peers=from_peers,
         to_peers=to_peers,
-        cluster=None if name is None else name.cluster,
+        cluster=cluster,
         expires_at=ssl.cert_time_to_seconds(certificate["notAfter"]),
     )
 
@@ -253,13 +268,14 @@ def _verifying_client(files: TlsFiles) -> ssl.SSLContext:
     return _trusting(context, files.ca or files.cert)
 
 
-def _peer_context(protocol: int, files: TlsFiles, cluster: str) -> ssl.SSLContext:
+def _peer_context(protocol: int, files: TlsFiles, cluster: str | None) -> _PeerContext:
     context = _PeerContext(protocol)
-    context.cluster = cluster
-    context.check_hostname = False  # peers are identified by the URI in the certificate
+    context.cluster, context.shared_name = cluster, files.shared_name
+    context.check_hostname = False  # peers are identified by objection_to
     context.verify_mode = ssl.CERT_REQUIRED
     assert files.ca is not None
-    return _trusting(_with_certificate(context, files), files.ca)
+    _trusting(_with_certificate(context, files), files.ca)
+    return context
 
 
 def _trusting(context: ssl.SSLContext, file: Path) -> ssl.SSLContext:

@@ -143,3 +143,9 @@ def test_names_are_read_from_the_alternative_names() -> None:
     for uri in ("kotoba://kotoba/clients/node1", "https://kotoba/nodes/node1", f"{name.uri}/x"):
         assert name_in({"subjectAltName": (("URI", uri),)}) is None
     assert name_in(None) is None
+
+
+def test_a_certificate_without_the_shared_name_is_refused(folder: Path) -> None:
+    own = TlsFiles(folder / "node1.crt", folder / "node1.key", folder / "ca.crt", "pods.example")
+    with pytest.raises(BadCertificate, match=r"node1\.crt lacks the name pods\.example"):
+        NodeTls(own, "node1")

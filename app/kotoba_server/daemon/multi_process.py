@@ -96,7 +96,8 @@ def _check_ports(machine: NodeSettings, count: int) -> None:
 
 
 def _check_certificates(machine: NodeSettings) -> None:
-    if machine.tls_cert is not None and _NODE not in str(machine.tls_cert):
+    needs_own = machine.tls_cert is not None and machine.tls_shared_name is None
+    if needs_own and _NODE not in str(machine.tls_cert):
         raise SettingError(
             f"--tls-cert: each process needs a certificate of its own. Write {_NODE} for its name, "
             f"such as {_name(machine, 0)}: certs/{_NODE}.crt, and certs/{_NODE}.key"

@@ -122,8 +122,9 @@ def _tls(settings: NodeSettings) -> NodeTls | None:
     if settings.tls_cert is None or settings.tls_key is None:
         return None
     authorities = settings.tls_ca if settings.peer_address else None
+    files = TlsFiles(settings.tls_cert, settings.tls_key, authorities, settings.tls_shared_name)
     try:
-        return NodeTls(TlsFiles(settings.tls_cert, settings.tls_key, authorities), settings.node_id)
+        return NodeTls(files, settings.node_id)
     except BadCertificate as error:
         raise CommandFailed(str(error), exit_code=2) from None
 

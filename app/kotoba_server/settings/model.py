@@ -132,6 +132,10 @@ class _ProcessSettings(BaseSettings):
     """The first admin's API key itself. --admin-key-file takes precedence."""
     auth: SecretStr | None = setting_field(None, Subject.SECURITY)
     """The first admin user's name/password itself, or `none`. --auth-file takes precedence."""
+    tls_shared_name: str | None = setting_field(None, Subject.SECURITY)
+    """DNS name in a certificate that all servers share, as the pods of one template do. Peers are
+    then the holders of a certificate from --tls-ca with exactly this name. Default: each server has
+    a certificate that names it."""
     no_tls: bool = setting_field(False, Subject.SECURITY)
     """Listen beyond this machine without TLS, because a proxy or a private network encrypts. API
     keys and --cluster-secret are still required."""
@@ -230,6 +234,8 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             raise ValueError(
                 "--tls-ca needs --tls-cert: peers authenticate each other by certificates"
             )
+        if self.tls_shared_name is not None and self.tls_ca is None:
+            raise ValueError("--tls-shared-name needs --tls-ca")
         if self.tls_cert is not None and self.no_tls:
             raise ValueError("--no-tls does not go with --tls-cert")
         has_peers = bool(self.peers or self.peer_address)

@@ -37,11 +37,14 @@ def folder(tmp_path: Path) -> Path:
 class TlsNode(Node):
     """Shows the certificate of ``certified``, by default its own; the address is the peers'."""
 
-    def __init__(self, node_id: str, folder: Path, *, certified: str | None = None) -> None:
+    def __init__(
+        self, node_id: str, folder: Path, *, certified: str | None = None, shared: str | None = None
+    ) -> None:
         super().__init__(node_id)
         stem = certified or node_id
         self.tls = NodeTls(
-            TlsFiles(folder / f"{stem}.crt", folder / f"{stem}.key", folder / "ca.crt"), stem
+            TlsFiles(folder / f"{stem}.crt", folder / f"{stem}.key", folder / "ca.crt", shared),
+            stem,
         )
         self.public = free_address()
         self.transport = HttpTransport(
@@ -124,6 +127,40 @@ async def test_a_certificate_from_the_ca_alone_does_not_make_a_peer(folder: Path
         assert await knock(a, trusting(folder, "b"))
         for stem in ("client", "foreign", "forged", None):
             assert not await knock(a, trusting(folder, stem))
+
+
+SHARED = "*.servers.shop.svc"
+
+
+async def test_servers_that_share_a_certificate_connect(folder: Path) -> None:
+    Authority.read(folder).issue(folder, "pods", [x509.DNSName(SHARED)])
+    a, b = (TlsNode(name, folder, certified="pods", shared=SHARED) for name in "ab")
+    async with closing(a, b):
+        await a.start(b)
+        await b.start(a)
+        await until(lambda: a.is_up(b) and b.is_up(a))
+        await exchange(a, b)
+
+
+async def test_a_shared_certificate_makes_a_peer_only_where_its_name_is_set(folder: Path) -> None:
+    authority = Authority.read(folder)
+    names = {"pods": SHARED, "other": "*.servers.stock.svc", "below": "a.servers.shop.svc"}
+    for stem, name in names.items():
+        authority.issue(folder, stem, [x509.DNSName(name)])
+    Authority.new("kotoba").issue(folder, "forged", [x509.DNSName(SHARED)])
+    sharing, named = TlsNode("a", folder, certified="pods", shared=SHARED), TlsNode("b", folder)
+
+    async def accepted_by(node: Node) -> list[str]:
+        contexts = {stem: trusting(folder, stem) for stem in (*names, "forged", "c")}
+        for context in contexts.values():
+            context.check_hostname = False
+        return [stem for stem, context in contexts.items() if await knock(node, context)]
+
+    async with closing(sharing, named):
+        await sharing.start()
+        await named.start()
+        assert await accepted_by(sharing) == ["pods"]
+        assert await accepted_by(named) == ["c"]
 
 
 @pytest.mark.slow
