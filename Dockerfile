@@ -16,13 +16,15 @@ RUN PIP_CONSTRAINT=/build/constraints.txt PIP_BUILD_CONSTRAINT=/build/constraint
     pip --python /opt/kotoba install --no-cache-dir --no-deps .
 
 FROM python:3.13-slim
-RUN useradd --uid 1000 --no-create-home --home-dir /data kotoba \
+RUN groupadd --gid 1000 kotoba \
+    && useradd --uid 1000 --gid 1000 --no-create-home --home-dir /data kotoba \
     && install --directory --owner=kotoba --group=kotoba /data
 COPY --from=build /opt/kotoba /opt/kotoba
 ENV PATH=/opt/kotoba/bin:$PATH \
     KOTOBA_ADDRESS=0.0.0.0:8080 \
     KOTOBA_DATA_DIR=/data
-USER kotoba
+# Numeric, so that Kubernetes can verify that it is not root.
+USER 1000:1000
 WORKDIR /data
 # The operator must configure security or pass --insecure; see docs/operate/tls.md.
 EXPOSE 8080 7687

@@ -104,6 +104,11 @@ def test_mounted_local_paths_exist(composed: Composed) -> None:
             assert not volume.startswith("./") or (ROOT / volume).is_dir()
 
 
+def test_the_image_runs_as_the_numeric_user_that_owns_existing_volumes() -> None:
+    assert re.findall(r"^USER (.+)", DOCKERFILE, re.MULTILINE) == ["1000:1000"]
+    assert re.search(r"useradd --uid 1000 --gid 1000 .* kotoba\b", DOCKERFILE)
+
+
 @pytest.mark.process
 @pytest.mark.slow
 def test_the_services_work_as_they_are_written(composed: Composed, tmp_path: Path) -> None:
