@@ -28,11 +28,12 @@ USER 1000:1000
 WORKDIR /data
 # The operator must configure security or pass --insecure; see docs/operate/tls.md.
 EXPOSE 8080 7687
-HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["python", "-c", "\
+# Healthy means caught up, so `docker compose up --wait` paces a rolling restart.
+HEALTHCHECK --interval=5s --timeout=5s --start-period=10m CMD ["python", "-c", "\
 import http.client, os, ssl; \
 ssl._create_default_https_context = ssl._create_unverified_context; \
 kind = 'HTTPSConnection' if os.environ.get('KOTOBA_TLS_CERT') else 'HTTPConnection'; \
 node = getattr(http.client, kind)(os.environ['KOTOBA_ADDRESS'], timeout=2); \
-node.request('GET', '/readyz'); \
+node.request('GET', '/readyz/caught-up'); \
 raise SystemExit(node.getresponse().status != 200)"]
 ENTRYPOINT ["kotoba-cluster"]

@@ -166,8 +166,8 @@ groups:
 
       - alert: KotobaRequestsRefused
         expr: >-
-          sum by (instance) (rate(kotoba_http_requests_total{status=~"429|503", route!~"/readyz|/v1/health"}[5m]))
-          / sum by (instance) (rate(kotoba_http_requests_total{route!~"/readyz|/v1/health"}[5m]))
+          sum by (instance) (rate(kotoba_http_requests_total{status=~"429|503", route!~"/readyz.*|/v1/health"}[5m]))
+          / sum by (instance) (rate(kotoba_http_requests_total{route!~"/readyz.*|/v1/health"}[5m]))
           > 0.05
         for: 10m
         labels: {severity: ticket}

@@ -146,7 +146,7 @@ def wait_for(services: Running, node: str, expected: str) -> None:
 
 @pytest.fixture
 def server() -> Iterator[HTTPServer]:
-    """A stub of ``/readyz`` that responds with ``_Readiness.status``, 200 by default."""
+    """A stub of the probe that responds with ``_Readiness.status``, 200 by default."""
     with HTTPServer(("127.0.0.1", 0), _Readiness) as running:
         thread = Thread(target=running.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
@@ -159,7 +159,7 @@ class _Readiness(BaseHTTPRequestHandler):
     status = 200
 
     def do_GET(self) -> None:
-        self.send_response(self.status if self.path == "/readyz" else 404)
+        self.send_response(self.status if self.path == "/readyz/caught-up" else 404)
         self.end_headers()
 
     def log_message(self, format: str, *args: object) -> None:

@@ -16,6 +16,7 @@ from cluster_core.errors import (
 from cluster_core.facade.base import FacadeBase
 from cluster_core.server.diagnostics import Issue, issues_in
 from cluster_core.server.health import (
+    catch_up_of,
     cautions_of,
     groups_of,
     health_of,
@@ -59,6 +60,10 @@ class StatusApi(FacadeBase):
     async def readiness(self) -> ReadyStatus:
         """Report whether this server has joined, its disk works, and most partitions are led."""
         return readiness_of(self.observed, self._selected)
+
+    async def caught_up(self) -> ReadyStatus:
+        """Report whether this server is ready, and its replicas have caught up since it started."""
+        return catch_up_of(self.observed)
 
     async def ready(self, timeout: float = 30.0) -> None:
         """Wait until this server has joined and most partitions have a reachable leader.

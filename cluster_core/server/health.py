@@ -12,6 +12,8 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+import msgspec
+
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import wall_of
@@ -61,6 +63,7 @@ from cluster_core.topology.placement.table import GroupTable
 __all__ = [
     "ServerView",
     "absolute_partition",
+    "catch_up_of",
     "cautions_of",
     "distribution_of",
     "groups_of",
@@ -496,6 +499,36 @@ def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> R
         partition_count=count,
         missing=missing,
     )
+
+
+def catch_up_of(cluster: ServerView) -> ReadyStatus:
+    """Return readiness that also requires this server to have caught up once since its start.
+
+    Only then may a rolling restart stop the next server. Later lag does not count, because load or
+    the failure of a peer would take every server out of a load balancer.
+    """
+    ready, node = readiness_of(cluster), cluster.founded
+    if node is None or node.has_caught_up:
+        return ready
+    missing = [*ready.missing, *_arrears(node)]
+    node.has_caught_up = not missing
+    return msgspec.structs.replace(ready, is_ready=not missing, missing=missing)
+
+
+def _arrears(node: Server) -> list[str]:
+    """Describe the data that this server has yet to receive, in all databases."""
+    found = redundancy_of(node, groups_of(node))
+    if found.is_stale:
+        return ["this server is catching up on the member list and the partition table"]
+    if found.catching_up:
+        return [f"this server is catching up on {len(found.catching_up)} of its replicas"]
+    own = name_of(node.node_id)
+    earlier = (one for one in node.member_directory.members if one.node_id != node.node_id)
+    if any(member.name == own for member in earlier):
+        return ["the replicas of this server's lost disk are not replaced yet"]
+    if found.too_few_voters and not node.was_restarted:
+        return [f"{len(found.too_few_voters)} partitions have too few voters yet"]
+    return []
 
 
 def cautions_of(cluster: ServerView) -> list[str]:

@@ -24,6 +24,8 @@ class Server(Subsystems):
 
     was_restarted = False
     """True if the server started with Raft state on disk, which may be out of date."""
+    has_caught_up = False
+    """True once all its replicas have been seen to be current (``health.catch_up_of``)."""
     _peers: Mapping[NodeId, Peer] = {}
     """The peers to which the transport keeps a stream."""
     _tasks: Sequence[asyncio.Task[None]] = ()

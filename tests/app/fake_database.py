@@ -615,6 +615,10 @@ class FakeDatabase:
         self._note("ready")
         return self.ready
 
+    async def caught_up(self) -> ReadyStatus:
+        self._note("caught_up")
+        return self.ready
+
     async def measure(self) -> ServerMetrics:
         self._note("measures")
         syncs = Durations()

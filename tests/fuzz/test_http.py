@@ -162,7 +162,7 @@ async def test_fuzzed_api_requests_are_handled(keys: bool) -> None:
             answer = await client.request(method, f"http://{address}{path}", **how, timeout=15)
             said = (method, path, parameters, text[:2_000], answer.text[:2_000])
             assert answer.status_code not in (401, 500), said
-            if answer.status_code >= 400 and path not in ("/readyz", "/v1/health"):
+            if answer.status_code >= 400 and not path.startswith(("/readyz", "/v1/health")):
                 assert answer.json()["code"], said
 
         await _is_well(address)  # with data in it, no bulk load can close the cluster

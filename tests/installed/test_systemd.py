@@ -115,11 +115,12 @@ def test_the_clock_check_from_the_alert_works(shell: Shell) -> None:
 
 
 def test_the_service_is_upgraded(shell: Shell) -> None:
-    issues, *commands, status = typed_in(ROOT / "docs/operate/upgrades.md")
+    issues, *commands, probe = typed_in(ROOT / "docs/operate/upgrades.md")
     shell.do_until(issues)
     for command in commands:
         do(shell, command)
-    shell.do_until(status, "0 under-replicated, 0 moving")
+    assert '"is_ready":true' in shell.do(probe)
+    shell.do_until("kotoba status", "0 under-replicated, 0 moving")
     assert "4711" in shell.do(WEIGHT)
 
 

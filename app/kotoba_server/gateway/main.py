@@ -108,7 +108,7 @@ If the cluster has API keys, send yours as `Authorization: Bearer <key>`; browse
 `{"user": "<name>", "password": "<password>"}`, and needs the equivalent privileges.
 """
 METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
-_UNTRACED_PATHS: Final = ("/livez", "/readyz", "/metrics", "/metrics/targets")
+_UNTRACED_PATHS: Final = ("/livez", "/readyz", "/readyz/caught-up", "/metrics", "/metrics/targets")
 """Monitoring systems poll these paths, so they are not traced."""
 
 

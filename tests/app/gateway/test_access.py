@@ -128,7 +128,16 @@ async def test_not_found_is_revealed_only_with_a_key(client: httpx.AsyncClient) 
 
 @pytest.mark.parametrize(
     "path",
-    ["/dashboard", "/docs", "/redoc", "/openapi.json", "/asyncapi.json", "/livez", "/readyz"],
+    [
+        "/dashboard",
+        "/docs",
+        "/redoc",
+        "/openapi.json",
+        "/asyncapi.json",
+        "/livez",
+        "/readyz",
+        "/readyz/caught-up",
+    ],
 )
 async def test_pages_need_no_key(client: httpx.AsyncClient, path: str) -> None:
     assert (await client.get(path)).status_code == 200

@@ -238,7 +238,8 @@ def test_every_error_response_is_a_problem_document(document: dict[str, Any]) ->
                 if (
                     int(status) >= 300
                     and status != "304"
-                    and path not in ("/v1/health", "/v1/databases/{database}/health", "/readyz")
+                    and path not in ("/v1/health", "/v1/databases/{database}/health")
+                    and not path.startswith("/readyz")
                 ):
                     assert response["content"] == {"application/problem+json": problem}
 

@@ -26,6 +26,7 @@ KEY = cid_text(digest_of("alice"))
         ("/v1/health", schemas.Health),
         ("/livez", schemas.Live),
         ("/readyz", schemas.Ready),
+        ("/readyz/caught-up", schemas.Ready),
         ("/v1/partitions", schemas.PartitionsAnswer),
         ("/v1/partitions/7", schemas.Partition),
         (f"/v1/partitions/of?key={KEY}", schemas.PartitionOfKey),
@@ -62,7 +63,7 @@ async def test_a_server_that_cannot_serve_says_so(
     database.health.can_serve = False
     database.ready.is_ready = False
     database.ready.missing = ["no leader for 40 of 64 partitions"]
-    for path in ("/v1/health", "/readyz"):
+    for path in ("/v1/health", "/readyz", "/readyz/caught-up"):
         answer = await client.get(path)
         assert answer.status_code == 503
         assert answer.headers["retry-after"] == "1"

@@ -1,11 +1,23 @@
-"""Tests that a server regains readiness without client requests, since an unready one gets none."""
+"""Tests of the readiness probes: a server becomes ready without requests, and not too early."""
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
-from tests.simulation.harness.world import World, play
-from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle
+from cluster_core.server.health import catch_up_of, readiness_of
+from tests.simulation.harness.world import SimNode, World, play
+from tests.simulation.schedules.steps import (
+    AT_HOME_S,
+    IDLE,
+    at_home,
+    leading,
+    replica_of,
+    settle,
+    silence,
+    update,
+)
 
 pytestmark = pytest.mark.simulation
 
@@ -21,3 +33,63 @@ async def doubt_all_leaders(world: World) -> None:
 
 def test_a_failed_request_leaves_no_server_unready() -> None:
     play(0, doubt_all_leaders, nodes=5, config=IDLE)
+
+
+def has_caught_up(node: SimNode) -> bool:
+    return node.founded is not None and catch_up_of(node.cluster.observed).is_ready
+
+
+async def restart_behind(world: World) -> None:
+    group, vertex = max((await at_home(world)).items())
+    late = next(node for node in world.nodes if node is not leading(world, group)[0])
+    silenced = silence(world, towards=late)
+    await late.stop()
+    await update(leading(world, group)[0], vertex, n=1)
+    missed = leading(world, group)[1].applied
+    silenced.add(group)
+    late.start()
+    await asyncio.sleep(5.0)
+    assert catch_up_of(late.cluster.observed).missing[-1].endswith("on 1 of its replicas")
+    silenced.clear()
+    await world.until(lambda: has_caught_up(late), 10.0, "caught up", every=0.001)
+    assert replica_of(late, group).applied >= missed
+
+    silenced.add(group)  # later lag does not count
+    await update(leading(world, group)[0], vertex, n=2)
+    await asyncio.sleep(6.0)
+    assert catch_up_of(late.cluster.observed) == readiness_of(late.cluster.observed)
+
+
+def test_a_restarted_server_has_caught_up_only_with_the_writes_that_it_missed() -> None:
+    play(0, restart_behind, config=IDLE)
+
+
+def votes_everywhere(world: World, node: SimNode) -> bool:
+    own = node.cluster.node.node_id
+    return all(leading(world, group)[1].voter_at(own) is not None for group in world.groups[1:])
+
+
+async def replace_a_disk(world: World) -> None:
+    await settle(world, AT_HOME_S)
+    lost, other, _ = world.nodes
+    await lost.crash()
+    lost.replace_disk()
+    await asyncio.sleep(5.0)
+    await other.ask(lambda cluster: cluster.remove_member(lost.name, force=True))
+    lost.start()
+    await world.until(lambda: has_caught_up(lost), 60.0, "caught up", every=0.01)
+    assert votes_everywhere(world, lost)
+
+
+async def grow_from_one(world: World) -> None:
+    await settle(world)
+    added = [world.add(peers=world.nodes[:1]) for _ in range(2)]
+    world.start_all()
+    await world.until(lambda: all(n.founded for n in added), 60.0, "joined", every=0.01)
+    await world.until(lambda: all(map(has_caught_up, added)), 60.0, "caught up", every=0.01)
+    assert all(votes_everywhere(world, node) for node in added)
+
+
+@pytest.mark.parametrize(("scenario", "nodes"), [(replace_a_disk, 3), (grow_from_one, 1)])
+def test_a_new_server_has_caught_up_only_when_it_can_stand_in_for_another(scenario, nodes) -> None:
+    play(0, scenario, nodes=nodes, config=IDLE)

@@ -78,6 +78,7 @@ ADMIN: Final = Need("admin")
 ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("GET", "/livez"): OPEN,
     ("GET", "/readyz"): OPEN,
+    ("GET", "/readyz/caught-up"): OPEN,
     ("GET", "/docs"): OPEN,
     ("GET", "/redoc"): OPEN,
     ("GET", "/docs-static/{file:path}"): OPEN,

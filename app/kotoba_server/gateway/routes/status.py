@@ -85,6 +85,20 @@ async def get_ready(database: ServedCluster) -> Response:
     return _unless_unavailable(msgspec.to_builtins(ready), available=ready.is_ready)
 
 
+@router.get(
+    "/readyz/caught-up",
+    summary="Readiness probe for rolling restarts",
+    response_model=schemas.Ready,
+    responses={503: {"model": schemas.Ready, "description": "Not ready; `missing` says why."}},
+)
+async def get_caught_up(database: ServedCluster) -> Response:
+    """Like `/readyz`, but 503 until this server's replicas of all databases have caught up once
+    since it started. The next server may then be stopped.
+    """
+    ready = await database.caught_up()
+    return _unless_unavailable(msgspec.to_builtins(ready), available=ready.is_ready)
+
+
 def _unless_unavailable(document: object, *, available: bool) -> Response:
     if available:
         return to_fastapi(json_response(document))
