@@ -12,7 +12,9 @@ loaded together. A group without a stored table still has the one that it was fo
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import chain
 from typing import Final, Literal
 
 import msgspec
@@ -124,6 +126,11 @@ class Placements:
         self._members = members
         self._on_change = on_change
         self._smallest_quorum: tuple[object, int] = (None, 1)
+        self._foreign: tuple[int, dict[NodeId, frozenset[GroupId]]] = (-1, {})
+        """The cached results of :meth:`foreign_groups`, with their version.
+
+        The empty name stands for any server that holds no database.
+        """
         self._seen = -1
         """The meta group's applied index that ``tables`` reflects."""
         self._source: Replica | None = None
@@ -152,6 +159,22 @@ class Placements:
         if inputs != self._smallest_quorum[0]:
             self._smallest_quorum = inputs, smallest_quorum(self.tables, self.founded)
         return self._smallest_quorum[1]
+
+    def foreign_groups(self, node: NodeId) -> frozenset[GroupId]:
+        """The groups of the databases, except ``neo4j``, of which ``node`` has no replica."""
+        if self._foreign[0] != self.version:
+            self._foreign = self.version, self._all_foreign_groups()
+        foreign = self._foreign[1]
+        return foreign.get(node, foreign[""])
+
+    def _all_foreign_groups(self) -> dict[NodeId, frozenset[GroupId]]:
+        held: defaultdict[NodeId, list[GroupId]] = defaultdict(list, {"": []})
+        for row in filter(_is_live, self.databases.rows.values()):
+            groups = row.info.partitions.groups
+            for node in {node for group in groups for node in self.tables[group].members.values()}:
+                held[node] += groups
+        every = frozenset(chain.from_iterable(held.values()))
+        return {node: every.difference(groups) for node, groups in held.items()}
 
     def refresh(self) -> None:
         """Load what has changed in the local meta replica. A rebuilt one first has to catch up."""
@@ -229,6 +252,7 @@ class Placements:
         replica = self._host.find(group)
         if replica is not None:
             replica.members = table.members
+            self._host.wake([group])  # so that watches see its new table
 
     def _remove(self, groups: Collection[GroupId]) -> None:
         for group in groups:

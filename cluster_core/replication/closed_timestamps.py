@@ -26,6 +26,8 @@ Proof. Take an entry beyond i, and a version that it writes at C:
 
 A server closes all the groups that it leads at every tick, and piggybacks the result on its
 coalesced heartbeats. If step 2 finishes later, it notifies the partition's replicas separately.
+Its quiescent groups share one T (``led_groups.py``), from which a group's pair is built only when
+it is looked up. Servers without a replica of a database must subscribe (``subscriptions.py``).
 """
 
 from __future__ import annotations
@@ -37,13 +39,16 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.led_groups import Indexes, LedGroups
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.subscriptions import Subscriptions
 
 __all__ = ["NOTHING_CLOSED", "Announcement", "ClosedTimestamps", "Point"]
 
@@ -79,6 +84,18 @@ class _Candidate(NamedTuple):
         return self.replica.evaluation is self.evaluation
 
 
+class _Shared:
+    """A ``timestamp`` that one server has closed in many groups, each at its index."""
+
+    __slots__ = ("indexes", "recorded", "timestamp")
+
+    def __init__(self) -> None:
+        self.timestamp: Timestamp = 0
+        self.indexes: Indexes = {}
+        self.recorded: set[GroupId] = set()
+        """The groups whose point has been recorded since ``timestamp`` was announced."""
+
+
 Announcement = tuple[GroupId, Timestamp, int]
 """An announcement: group, closed timestamp and log index."""
 
@@ -89,10 +106,17 @@ _decode = msgspec.msgpack.Decoder(list[Announcement]).decode
 class ClosedTimestamps:
     """Closes timestamps in the groups that this server leads, and tracks those of all groups."""
 
-    def __init__(self, host: ReplicationHost, rpc: PeerRpc, clock: HybridClock) -> None:
+    def __init__(
+        self, host: ReplicationHost, rpc: PeerRpc, clock: HybridClock, subscriptions: Subscriptions
+    ) -> None:
         self._host = host
         self._rpc = rpc
         self._clock = clock
+        self._subscriptions = subscriptions
+        self._shared_by: dict[NodeId, _Shared] = {}
+        """The last announcement of each server for its quiescent groups."""
+        self._shared_in: dict[GroupId, list[_Shared]] = {}
+        """Those that list each group. There are two while a deposed leader is still heard."""
         self._applied: dict[GroupId, Point] = {}
         """The newest point that is applied here, or simply the newest if there is no replica."""
         self._pending: dict[GroupId, list[Point]] = {}
@@ -108,8 +132,12 @@ class ClosedTimestamps:
         """The newest closed timestamp whose index the local replica has applied.
 
         Without a local replica, the newest known one. A remote read at it must wait for its index.
+        A new subscription has none, since one that is left from the last may be arbitrarily old.
         """
         replica = self._host.replicas.get(group)
+        if replica is None and self.awaits((group,)):
+            return NOTHING_CLOSED
+        self._record_shared(group)
         pending = self._pending.get(group)
         while pending and (replica is None or replica.applied >= pending[0].last_index):
             self._applied[group] = pending.pop(0)
@@ -120,6 +148,9 @@ class ClosedTimestamps:
 
     def newest(self, group: GroupId) -> Point:
         """The newest closed timestamp that this server knows, applied here or not."""
+        if group not in self._host.replicas:
+            self._subscriptions.use(group)
+        self._record_shared(group)
         pending = self._pending.get(group)
         return pending[-1] if pending else self._applied.get(group, NOTHING_CLOSED)
 
@@ -133,20 +164,34 @@ class ClosedTimestamps:
         self._waiting.append(future)
         return future
 
+    def awaits(self, groups: Sequence[GroupId]) -> bool:
+        """Subscribe to ``groups`` if necessary. True until each was announced after that."""
+        for group in groups:
+            self._subscriptions.use(group)
+        return not self._subscriptions.unanswered.isdisjoint(groups)
+
+    async def announced(self, groups: Sequence[GroupId], deadline: float) -> None:
+        """Wait while :meth:`awaits` holds, but not beyond ``deadline``."""
+        while self.awaits(groups) and (left_s := deadline - within(0)) > 0:
+            await asyncio.wait([self.advanced()], timeout=left_s)
+
     # Closing, on the leader.
 
     def close_led(
-        self, acknowledged: Callable[[Replica], Timestamp | None], quiescent: Timestamp
+        self,
+        led: LedGroups,
+        acknowledged: Callable[[Replica], Timestamp | None],
+        quiescent: Timestamp,
     ) -> None:
         """Close the current time, or start to, in each group that this server leads.
 
         ``acknowledged`` returns a leader's Q, or None if a ReadIndex round is needed. ``quiescent``
         is the Q of all quiescent groups.
         """
-        for replica in self._host.replicas.values():
+        self.learn_shared(self._host.node_id, quiescent, led.quiescent)
+        for replica in led.active.values():
             evaluation = replica.evaluation
-            if evaluation is None:
-                continue
+            assert evaluation is not None
             mode = _OPEN if replica.group == META_GROUP else evaluation.mode
             if replica.sleeps:
                 if not mode.turn or mode.closes(quiescent):
@@ -205,17 +250,14 @@ class ClosedTimestamps:
         """Announce closed timestamps outside a coalesced heartbeat."""
         self._rpc.tell(peer, "closed", _encode(closed))
 
-    def of_led(self) -> list[Announcement]:
-        """The closed timestamps of the groups that this server leads.
-
-        They go to every peer, since one without a replica may read remotely or run a changefeed.
-        """
+    def announcements(self, groups: Iterable[GroupId]) -> list[Announcement]:
         return [
             (group, point.timestamp, point.last_index)
-            for group, replica in self._host.replicas.items()
-            if replica.evaluation is not None
+            for group in groups
             for point in (self.newest(group),)
         ]
+
+    # Learning.
 
     def _serve_closed(self, peer: NodeId, request_id: int, body: bytes) -> None:
         self.hear(_decode(body))
@@ -230,23 +272,65 @@ class ClosedTimestamps:
                 self.learn(group, Point(timestamp, index))
 
     def learn(self, group: GroupId, point: Point) -> None:
-        """Record that ``point`` is closed. Runs per group and tick, even on an idle server."""
+        """Record that ``point`` is closed."""
+        self._subscriptions.unanswered.discard(group)
+        self._record_shared(group)  # it is older, so a lagging replica reaches it sooner
+        if self._record(group, point) and self._waiting:
+            self._wake()
+
+    def learn_shared(self, node: NodeId, timestamp: Timestamp, indexes: Indexes) -> None:
+        """Record that ``node`` has closed ``timestamp`` in each group of ``indexes``."""
+        if timestamp > self._clock.latest:
+            return  # as in :meth:`hear`
+        shared = self._shared_by.get(node) or self._shared_by.setdefault(node, _Shared())
+        has_advanced = timestamp > shared.timestamp
+        if timestamp < shared.timestamp:
+            self._relist(shared, {})  # the groups keep the higher one, which new ones must not get
+        if indexes is not shared.indexes:
+            self._relist(shared, indexes)
+        shared.timestamp = timestamp
+        shared.recorded.clear()
+        if unanswered := self._subscriptions.unanswered:
+            unanswered.difference_update(indexes)
+        if has_advanced and indexes and self._waiting:
+            self._wake()
+
+    def _relist(self, shared: _Shared, indexes: Indexes) -> None:
+        """Replace the groups of ``shared``. Those that leave keep their point."""
+        before, after = shared.indexes.items(), indexes.items()
+        for group, _ in before - after:
+            self._record_shared(group)
+            self._shared_in[group].remove(shared)
+        for group, _ in after - before:
+            self._shared_in.setdefault(group, []).append(shared)
+        shared.indexes = indexes
+
+    def _record_shared(self, group: GroupId) -> None:
+        for shared in self._shared_in.get(group, ()):
+            if group not in shared.recorded:
+                shared.recorded.add(group)
+                self._record(group, Point(shared.timestamp, shared.indexes[group]))
+
+    def _record(self, group: GroupId, point: Point) -> bool:
+        """Add ``point``, and return True, unless a timestamp as high is known."""
         pending = self._pending.setdefault(group, [])
         newest = pending[-1] if pending else self._applied.get(group, NOTHING_CLOSED)
         if point.timestamp <= newest.timestamp:
-            return
+            return False
         while pending and pending[-1].last_index > point.last_index:
             pending.pop()  # a late one of a dropped database would hold back all that follow
         if len(pending) == PENDING_MAX:
             pending[-1] = point  # keep the oldest, so that a lagging replica reaches one
         else:
             pending.append(point)
-        if self._waiting:
-            self._wake()
+        return True
 
-    def forget(self, groups: Iterable[GroupId]) -> None:
+    def forget(self, groups: Sequence[GroupId]) -> None:
         """Drop the points of a dropped database, whose indexes mean nothing in a later log."""
+        self._subscriptions.end(groups)
         for group in groups:
+            for shared in self._shared_in.get(group, ()):
+                shared.recorded.add(group)
             self._applied.pop(group, None)
             self._pending.pop(group, None)
 

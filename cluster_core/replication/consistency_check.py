@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
@@ -134,6 +135,7 @@ class ConsistencyChecker:
         self._record = record
         self._due: dict[GroupId, float] = {}
         """The time of the next check, for each group that this server leads."""
+        self._watch = host.watch()
         self._readings: deque[_Checkpoint] = deque()
         self._waiting: asyncio.Future[None] | None = None
         self._own: dict[GroupId, int] = {}
@@ -233,11 +235,13 @@ class ConsistencyChecker:
         """
         interval = self._config.consistency_check_interval_ms / 1000
         replicas = self._host.replicas
-        for group, replica in replicas.items():
-            if replica.evaluation is None:
+        for group in sorted(self._watch.take()):
+            if (replica := replicas.get(group)) is None or replica.evaluation is None:
                 self._due.pop(group, None)
             elif group not in self._due:
                 self._due[group] = now + interval * self._random.uniform(0.5, 1.0)
+        if min(self._due.values(), default=math.inf) > now:
+            return
         if any(replica.comparing for replica in replicas.values()):
             return
         for group in sorted(self._due, key=self._due.__getitem__):

@@ -17,6 +17,8 @@ that would be hundreds of messages per tick. So a quiescent group sends none
 - Each beat acknowledges the last one received. That acknowledgement and the clock are all that
   staleness bounds need (``heard``).
 
+A beat leaves out the databases that its receiver neither holds nor reads (``subscriptions.py``).
+
 If neither of two servers votes in a group that the other leads, they exchange beats only every
 third tick. That applies to most pairs in a large cluster.
 
@@ -25,9 +27,9 @@ Beats may be lost: each carries the full state, or refers to a table that the re
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -37,9 +39,11 @@ from cluster_core.common.versions import LEVELS_IN_BEATS
 from cluster_core.errors import ClockCeiling
 from cluster_core.replication.closed_timestamps import Announcement, ClosedTimestamps
 from cluster_core.replication.host import Heard, ReplicationHost
+from cluster_core.replication.led_groups import Indexes, LedGroups
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.replica_tables import Here, ReplicaTables
 from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.subscriptions import Subscriptions
 
 __all__ = ["CoalescedHeartbeats"]
 
@@ -54,7 +58,9 @@ class _Beat(msgspec.Struct, array_like=True, frozen=True):
 
     ``number`` is the sender's tick, and ``heard`` the number of the receiver's last beat.
     ``version`` is that of the sender's table, and ``known`` that of its copy of the receiver's.
-    ``table`` is included if the receiver lacks it. ``levels`` are those of the led groups.
+    ``table`` is included if the receiver lacks it. ``closed`` and ``levels`` are those of the
+    active groups that the sender leads. ``quiescent`` encodes the ``Indexes`` of the others, in
+    which ``quiescent_closed`` is closed. ``subscriptions`` are the sender's.
     """
 
     number: int
@@ -65,10 +71,22 @@ class _Beat(msgspec.Struct, array_like=True, frozen=True):
     closed: list[Announcement]
     table: list[Here] | None = None
     levels: dict[GroupId, int] = {}
+    quiescent: bytes = b""
+    quiescent_closed: Timestamp = 0
+    subscriptions: list[GroupId] = []
+
+
+class _Listed(NamedTuple):
+    """The ``encoded`` quiescent groups for a peer: ``indexes`` without the ``omitted`` ones."""
+
+    indexes: Indexes
+    omitted: Set[GroupId]
+    encoded: bytes
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(_Beat).decode
+_decode_indexes: Final = msgspec.msgpack.Decoder(dict[GroupId, int]).decode
 
 
 class CoalescedHeartbeats:
@@ -86,6 +104,7 @@ class CoalescedHeartbeats:
         clock: HybridClock,
         tables: ReplicaTables,
         closed: ClosedTimestamps,
+        subscriptions: Subscriptions,
         *,
         cluster_version: Callable[[], int],
         first_number: int,
@@ -97,6 +116,8 @@ class CoalescedHeartbeats:
         self._clock = clock
         self._tables = tables
         self._closed = closed
+        self._subscriptions = subscriptions
+        self._led = LedGroups(host)
         self._cluster_version = cluster_version
         self._sends_levels = False
         self._number = first_number
@@ -104,6 +125,12 @@ class CoalescedHeartbeats:
         self._heard = heard
         self._last_beats: dict[NodeId, _Beat] = {}
         """The last beat of each peer."""
+        self._quiescent_at: dict[NodeId, Indexes] = {}
+        """The quiescent groups in that beat."""
+        self._listed: dict[NodeId, _Listed] = {}
+        """The quiescent groups in the last beat to each peer."""
+        self._levels_heard: dict[NodeId, int] = {}
+        """The table version of each peer's last beat, if its levels were passed to the replicas."""
         self._sent: dict[NodeId, int] = {}
         """The number of the last beat to each peer."""
         self._cached_clocks: dict[NodeId, Timestamp] | None = None
@@ -123,6 +150,9 @@ class CoalescedHeartbeats:
         """Forget the table and the last beat of ``peer``."""
         self._tables.forget(peer)
         self._last_beats.pop(peer, None)
+        self._quiescent_at.pop(peer, None)
+        self._levels_heard.pop(peer, None)
+        self._listed.pop(peer, None)
         self._sent.pop(peer, None)
         self._cached_clocks = None
 
@@ -183,25 +213,23 @@ class CoalescedHeartbeats:
         with suppress(ClockCeiling):
             self._clock.now()  # otherwise the clock stands still while nothing is written
         self._check_peers()
-        self._closed.close_led(self.acknowledged, self._quiescent_acknowledged())
+        self._subscriptions.tick()
+        self._sends_levels = self._sends_levels or self._cluster_version() >= LEVELS_IN_BEATS
+        self._led.update(lists_quiescent=self._sends_levels)
+        quiescent_closed = self._quiescent_acknowledged()
+        self._closed.close_led(self._led, self.acknowledged, quiescent_closed)
         if not self._clock.is_covered(self._clock.latest):
             return  # a beat would promise more than the durable ceiling
         self._number += 1
         self._cached_clocks = None
         self._asked(self._number)
-        version, closed = self._tables.look(), self._closed.of_led()
-        levels = self._levels()
+        version, closed = self._tables.look(), self._closed.announcements(self._led.active)
+        active = self._led.active.items() if self._sends_levels else ()
+        levels = {group: replica.raft.level for group, replica in active}
         for peer in sorted(self._rpc.peers):
             if self._number - self._sent.get(peer, 0) >= self._ticks_to(peer):
                 self._sent[peer] = self._number
-                self._send_beat(peer, version, closed, levels)
-
-    def _levels(self) -> dict[GroupId, int]:
-        self._sends_levels = self._sends_levels or self._cluster_version() >= LEVELS_IN_BEATS
-        if not self._sends_levels:
-            return {}
-        replicas = self._host.replicas.items()
-        return {group: replica.raft.level for group, replica in replicas if replica.evaluation}
+                self._send_beat(peer, version, closed, levels, quiescent_closed)
 
     def _check_peers(self) -> None:
         known_version = self._tables.known_version
@@ -219,7 +247,11 @@ class CoalescedHeartbeats:
         version: int,
         closed: list[Announcement],
         levels: dict[GroupId, int],
+        quiescent_closed: Timestamp,
     ) -> None:
+        if omitted := self._subscriptions.omitted(peer):
+            closed = [announcement for announcement in closed if announcement[0] not in omitted]
+            levels = {group: level for group, level in levels.items() if group not in omitted}
         if peer not in self._recent_clocks():
             # The peer may run an older release without coalesced heartbeats.
             self._closed.tell(peer, closed)
@@ -234,8 +266,20 @@ class CoalescedHeartbeats:
             closed,
             self._tables.table_unless(known),
             levels,
+            self._encoded_quiescent(peer, omitted),
+            quiescent_closed,
+            sorted(self._subscriptions.own),
         )
         self._rpc.tell(peer, "beat", _encode(beat))
+
+    def _encoded_quiescent(self, peer: NodeId, omitted: Set[GroupId]) -> bytes:
+        indexes, listed = self._led.quiescent, self._listed.get(peer)
+        if listed is None or listed.indexes is not indexes or listed.omitted is not omitted:
+            sent = indexes
+            if omitted:
+                sent = {group: index for group, index in indexes.items() if group not in omitted}
+            listed = self._listed[peer] = _Listed(indexes, omitted, _encode(sent) if sent else b"")
+        return listed.encoded
 
     def _ticks_to(self, peer: NodeId) -> int:
         """The number of ticks between two beats to ``peer``."""
@@ -262,19 +306,38 @@ class CoalescedHeartbeats:
     def _hear(self, peer: NodeId, request_id: int, body: bytes) -> None:
         if peer not in self._rpc.peers:
             return  # drop the remains of a broken stream, as for Raft messages
-        beat = _decode(body)
+        beat, last = _decode(body), self._last_beats.get(peer)
+        before = quiescent = self._quiescent_at.get(peer, {})
+        if last is None or beat.quiescent != last.quiescent:
+            quiescent = _decode_indexes(beat.quiescent) if beat.quiescent else {}
         self._tables.learn(peer, beat.version, beat.table)
-        self._last_beats[peer] = beat
+        self._last_beats[peer], self._quiescent_at[peer] = beat, quiescent
         self._cached_clocks = None
+        is_same_table = self._levels_heard.pop(peer, None) == beat.version
         if beat.version == self._tables.known_version(peer):
-            self._hear_leaders(peer, beat.levels)
+            self._levels_heard[peer] = beat.version
+            led = self._tables.leaders_at(peer)
+            due = led.keys() & self._unsettled(beat, before, quiescent) if is_same_table else led
+            self._hear_leaders(peer, [led[group] for group in sorted(due)], beat.levels, quiescent)
+        self._subscriptions.hear(peer, beat.subscriptions)
+        self._closed.learn_shared(peer, beat.quiescent_closed, quiescent)
         self._closed.hear(beat.closed)
         self._heard(peer, beat.heard, beat.clock)
 
-    def _hear_leaders(self, peer: NodeId, levels: dict[GroupId, int]) -> None:
+    def _unsettled(self, beat: _Beat, before: Indexes, quiescent: Indexes) -> set[GroupId]:
+        """The groups whose local replica is awake, or whose level may have changed."""
+        groups = {*self._host.awake, *beat.levels}
+        if quiescent is not before:
+            groups.update(group for group, _ in quiescent.items() - before.items())
+        return groups
+
+    def _hear_leaders(
+        self, peer: NodeId, leaders: list[Here], levels: dict[GroupId, int], quiescent: Indexes
+    ) -> None:
         is_steady = self._steady.get(peer) == self._tables.known_version(peer)
-        for here in self._tables.leaders_at(peer):
-            replica, level = self._host.find(here.group), levels.get(here.group, 0)
+        for here in leaders:
+            replica = self._host.find(here.group)
+            level = levels.get(here.group) or quiescent.get(here.group, 0)
             if replica is None or (replica.sleeps and level in (0, replica.raft.level)):
                 continue
             if replica.members.get(here.replica) != peer:

@@ -53,6 +53,7 @@ from cluster_core.replication.failover import Failover
 from cluster_core.replication.replica import Replica, Room
 from cluster_core.replication.scope import Scope
 from cluster_core.replication.waiters import Waiters
+from cluster_core.replication.watches import Watch
 from cluster_core.storage import keys
 from cluster_core.storage.cache import RecordCache
 
@@ -148,8 +149,9 @@ class ReplicationHost:
         self.joining: dict[GroupId, Replica] = {}
         """Replicas that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
-        self._awake: dict[GroupId, Replica] = {}
+        self.awake: Final[dict[GroupId, Replica]] = {}
         """The replicas that are not quiescent, and those that became so since the last tick."""
+        self._watches: list[Watch] = []
         self._scopes: dict[GroupId, Scope] = {}
         self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max, memory)
         self.storage_error: KotobaError | None = None
@@ -232,7 +234,7 @@ class ReplicationHost:
 
     def _take_in(self, replica: Replica) -> None:
         replica.room = self._room_of(replica)
-        self.joining[replica.group] = self._awake[replica.group] = replica
+        self.joining[replica.group] = self.awake[replica.group] = replica
         self._note_joined(replica)
 
     def _note_joined(self, replica: Replica) -> None:
@@ -262,12 +264,13 @@ class ReplicationHost:
 
     def _close(self, replica: Replica, error: KotobaError) -> None:
         replica.close(error)
+        self._tell_watches([replica.group])
         self._changed_groups.add(replica.group)
 
     def _retire(self, replica: Replica) -> None:
         """Exclude ``replica`` from all further flushes."""
         replica.dirty, replica.sleeps = True, False  # so marking it has no effect
-        self._awake.pop(replica.group, None)
+        self.awake.pop(replica.group, None)
         self._dirty = [other for other in self._dirty if other is not replica]
 
     # Databases.
@@ -378,6 +381,15 @@ class ReplicationHost:
             stirred.add(replica.group)
         return stirred
 
+    def watch(self) -> Watch:
+        """A new watch of the replicas, for a task that lasts as long as this host."""
+        self._watches.append(Watch(self.replicas, self.awake))
+        return self._watches[-1]
+
+    def _tell_watches(self, groups: list[GroupId]) -> None:
+        for watch in self._watches:
+            watch.noted.update(groups)
+
     def mark(self, replica: Replica) -> None:
         """Schedule ``replica`` for the next flush, and end its quiescence."""
         if replica.sleeps:
@@ -403,7 +415,15 @@ class ReplicationHost:
 
     def _wake(self, replica: Replica, now: float) -> None:
         replica.wake(now)
-        self._awake[replica.group] = replica
+        self.awake[replica.group] = replica
+
+    def _take_awake(self) -> list[Replica]:
+        """The replicas to tick, in the order of their groups. The others leave ``awake``."""
+        if quiescent := [group for group, replica in self.awake.items() if replica.sleeps]:
+            self._tell_watches(quiescent)
+            for group in quiescent:
+                del self.awake[group]
+        return [self.awake[group] for group in sorted(self.awake)]
 
     def flush_soon(self) -> None:
         """Schedule a flush that no replica needs, for example to persist the clock ceiling."""
@@ -709,8 +729,7 @@ class ReplicationHost:
             self._tick(asyncio.get_running_loop().time())
 
     def _tick(self, now: float) -> None:
-        awake = [replica for _, replica in sorted(self._awake.items()) if not replica.sleeps]
-        self._awake = {replica.group: replica for replica in awake}
+        awake = self._take_awake()
         with self._fatal("a tick"):
             for replica in awake:
                 replica.expire(now)
@@ -780,7 +799,7 @@ class ReplicationHost:
         self.replicas.clear()
         self.joining.clear()
         self._withdrawn.clear()
-        self._awake.clear()
+        self.awake.clear()
         self._discard()
         self._on_storage_failed(error)
 

@@ -300,26 +300,40 @@ class MvccGarbageCollector:
         self._deadline_s = config.limits.timeout_ms / 1000
         self._done: WeakKeyDictionary[Replica, Timestamp] = WeakKeyDictionary()
         """The GC threshold up to which each replica is fully collected."""
+        self._watch = host.watch()
+        self._due: dict[GroupId, Timestamp] = {}
+        """The time at which a replica needs a look even if it stays quiescent."""
 
     async def run(self) -> None:
         """Maintain all local partitions until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
-            for replica in list(self._host.replicas.values()):
-                if replica.group == META_GROUP or replica.failed is not None:
-                    continue
-                try:
-                    self._advance(replica)
-                    await self._collect(replica)
-                except KotobaError as error:
-                    log.debug(
-                        "garbage collection in group %d is retried later: %s",
-                        replica.group,
-                        error.detail,
-                    )
-                except Exception:
-                    report_failure(log, "garbage collection in group %d failed", replica.group)
+            now = self._clock.latest
+            due = [group for group, timestamp in self._due.items() if timestamp < now]
+            for group in sorted(self._watch.take().union(due)):
+                replica = self._host.replicas.get(group)
+                if replica is None or group == META_GROUP or replica.failed is not None:
+                    self._due.pop(group, None)
+                else:
+                    await self._maintain(replica)
+
+    async def _maintain(self, replica: Replica) -> None:
+        group = replica.group
+        self._due[group] = 0  # until all its work is done
+        try:
+            self._advance(replica)
+            await self._collect(replica)
+        except KotobaError as error:
+            log.debug("garbage collection in group %d is retried later: %s", group, error.detail)
+        except Exception:
+            report_failure(log, "garbage collection in group %d failed", group)
+        if self._done.get(replica) != replica.horizon:
+            return
+        if replica.evaluation is None:
+            del self._due[group]
+        else:
+            self._due[group] = replica.horizon + self._retention + self._retention // ADVANCES
 
     def _advance(self, replica: Replica) -> None:
         """On the leader, propose a higher GC threshold if the gain is worth a log entry."""

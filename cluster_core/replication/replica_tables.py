@@ -8,7 +8,7 @@ carry the whole table (``heartbeats.py``). A read round carries only the rows of
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
@@ -76,7 +76,7 @@ class ReplicaTables:
         """The version in which each local row last changed, appeared or vanished."""
         self._versions: dict[NodeId, int] = {}
         self._at: dict[NodeId, dict[GroupId, Here]] = {}
-        self._led_at: dict[NodeId, list[Here]] = {}
+        self._led_at: dict[NodeId, dict[GroupId, Here]] = {}
         self._changed_at_peers: set[GroupId] = set()
 
     # The local table.
@@ -124,8 +124,9 @@ class ReplicaTables:
             group for group in before.keys() | after.keys() if before.get(group) != after.get(group)
         )
         self._versions[node], self._at[node] = version, after
-        led = self._led_at[node] = [here for here in table if here.leads is not None]
-        self._on_table(node, still_led(led, self._led_at.values()))
+        led = self._led_at[node] = {here.group: here for here in table if here.leads is not None}
+        all_led = [rows.values() for rows in self._led_at.values()]
+        self._on_table(node, still_led(led.values(), all_led))
 
     def take_changed_at_peers(self) -> set[GroupId]:
         """The groups whose row has changed in a peer's table since the last call."""
@@ -141,9 +142,9 @@ class ReplicaTables:
         """All replicas on a peer, as last reported."""
         return self._at.get(node, {}).values()
 
-    def leaders_at(self, node: NodeId) -> Iterable[Here]:
+    def leaders_at(self, node: NodeId) -> Mapping[GroupId, Here]:
         """The replicas on a peer that lead, as last reported."""
-        return self._led_at.get(node, ())
+        return self._led_at.get(node, {})
 
     def forget(self, node: NodeId) -> None:
         """Drop the table of a disconnected peer, which may restart before its next message."""

@@ -274,17 +274,23 @@ class Router:
         soon = asyncio.get_running_loop().time() + RETRY_DELAY_S
         return soon < deadline and not self.is_closed
 
+    def may_be_cut_off(self) -> bool:
+        """True if this server reaches no majority of the members, and expects no connection."""
+        members = self.tables[META_GROUP].nodes
+        count = len((self.rpc.peers | {self.node_id}).intersection(members))
+        return 2 * count <= len(members) and within(0) >= self._server._connecting_until
+
     def require_quorum(self, group: GroupId | None = None) -> None:
         """Raise CutOff if this server is cut off, so that a request need not wait.
 
         It then reaches neither a majority of the members nor a quorum of ``group``, or of every
         group of the database. The partition table alone could be stale.
         """
+        if not self.may_be_cut_off():
+            return
         reached = self.rpc.peers | {self.node_id}
         members = self.tables[META_GROUP].nodes
         count = len(reached.intersection(members))
-        if 2 * count > len(members) or within(0) < self._server._connecting_until:
-            return
         groups = [META_GROUP, *self.partitions.groups] if group is None else [group]
         for table in filter(None, map(self.tables.get, groups)):
             if table.settled and 2 * len(reached.intersection(table.voter_nodes)) <= len(

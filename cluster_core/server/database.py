@@ -139,6 +139,7 @@ class Database:
         )
         """That of the default database outlives a reopening of the store."""
         server.events.buses[self.id] = self.bus
+        self._has_duties = False
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self.partitions = router.partitions
@@ -472,9 +473,19 @@ class Database:
         self.restores.driver.applied()  # reports a change to subscribers
         if "search" in duties:
             self.indexes.has_searches.set()
-        if "statements" in vars(self) and self.statements.columns.is_in_use:
+        if self._uses_column_cache:
             duties = {*duties, "column cache"}
+        self._has_duties = bool(duties)
         self._run(self._work(duties))
+
+    @property
+    def _uses_column_cache(self) -> bool:
+        return "statements" in vars(self) and self.statements.columns.is_in_use
+
+    @property
+    def is_idle(self) -> bool:
+        """True if it has no duty, and no statement has caused one since."""
+        return not self._has_duties and not self._uses_column_cache
 
     def stop_tasks(self) -> None:
         self._run({})

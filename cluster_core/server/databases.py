@@ -75,8 +75,9 @@ class OpenDatabases:
             self.get(database)
 
     def look(self) -> None:
-        for database in self.opened.values():
-            database.reads.look()
+        if self._router.may_be_cut_off():
+            for database in self.opened.values():
+                database.reads.look()
 
     def on_peer_down(self, peer: NodeId) -> None:
         for database in list(self.opened.values()):

@@ -10,7 +10,7 @@ from cluster_core.common.config import RaftConfig
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import Engine
 from cluster_core.common.supervision import report_failure
-from cluster_core.common.types import NodeId
+from cluster_core.common.types import GroupId, NodeId
 from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
 from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.replication.clock_skew import ClockSkewMonitor
@@ -18,6 +18,7 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.relay import Relay
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import Receiver
+from cluster_core.replication.watches import Selection
 from cluster_core.server.databases import OpenDatabases
 from cluster_core.server.disk_monitor import DiskMonitor
 from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
@@ -54,6 +55,10 @@ class Housekeeping:
         self._config = config
         self._engine = engine
         self._host = host
+        self._watch = host.watch()
+        self._large: set[GroupId] = set()
+        """Only these share the log space, so that small databases do not shorten large logs."""
+        self._long = Selection(host.watch(), lambda replica: _may_truncate(replica, config))
         self._liveness = liveness
         self._relay = relay
         self._databases = databases
@@ -100,13 +105,16 @@ class Housekeeping:
 
     def truncate_logs(self) -> None:
         """Truncate each Raft log to the bounds in ``RaftConfig``, which grow with the data."""
-        config, replicas = self._config, list(self._host.replicas.values())
-        # Many small databases must not shorten the logs of a large one.
-        replicas = [replica for replica in replicas if not _is_small(replica, config)]
-        data = (self._engine.disk_bytes() - self._engine.reserve_bytes) // max(1, len(replicas))
+        config = self._config
+        for group in self._watch.take():
+            if (replica := self._host.replicas.get(group)) is None or _is_small(replica, config):
+                self._large.discard(group)
+            else:
+                self._large.add(group)
+        data = (self._engine.disk_bytes() - self._engine.reserve_bytes) // max(1, len(self._large))
         keep = max(config.log_keep_bytes, data // 8)
         most = max(config.log_bytes_max, data // 2)
-        for replica in replicas:
+        for replica in self._long.replicas():
             # All data of a restore passes through the logs twice. Entries that are dropped while
             # still in a memtable are never written to an SST file or compacted.
             is_short = replica.mode.name == "restoring" and self._is_group_caught_up(replica)
@@ -122,6 +130,12 @@ class Housekeeping:
         if replica.is_leader:
             return all(raft.match_index(other) >= replica.applied for other in others)
         return all(replica.members.get(other) in self._connected for other in others)
+
+
+def _may_truncate(replica: Replica, config: RaftConfig) -> bool:
+    """True if the log is well above the least that is kept in the replica's mode."""
+    least = config.log_keep_bytes // (8 if replica.mode.name == "restoring" else 1)
+    return replica.log.size >= least + least // 2
 
 
 def _is_small(replica: Replica, config: RaftConfig) -> bool:

@@ -41,7 +41,7 @@ LOOK_EVERY_S: Final = 0.1
 """Databases whose catalog has changed, or is changing, are looked at this often."""
 
 FULL_LOOK_EVERY_S: Final = 2.0
-"""All are looked at this often, for changes of their replicas and leaders."""
+"""Those with a duty, or with a replica that was awake, are looked at this often."""
 
 _DATABASES_PER_TURN: Final = 50
 
@@ -71,6 +71,9 @@ class DatabaseUpkeep:
         self.changing: Final[set[int]] = set()
         """The databases with a restore under way, or an index being built or dropped."""
         self._live: set[int] | None = None
+        self._watch = server.host.watch()
+        self._idle: set[int] = set()
+        """The open databases that were idle at the last full look."""
 
     async def run(self) -> None:
         """Look after the databases, until cancelled."""
@@ -81,7 +84,7 @@ class DatabaseUpkeep:
             changed = self._take_changes()
             if self._source is not None and now() >= full_look_at:
                 full_look_at = now() + FULL_LOOK_EVERY_S
-                changed |= await self._all()
+                changed |= await self._active()
             time_slice = TimeSlice(_DATABASES_PER_TURN)
             for database in sorted(changed | self.changing):
                 self._look(database)
@@ -99,6 +102,15 @@ class DatabaseUpkeep:
         for database in changed:
             self._summaries.pop(database, None)
         return changed
+
+    async def _active(self) -> set[int]:
+        """Return the live databases whose duties may have changed while their catalog did not."""
+        live = await self._all()
+        woken = {info.id for info in map(self._catalog.of_group, self._watch.take()) if info}
+        opened = self._databases.opened
+        was_idle, self._idle = self._idle, {key for key in opened if opened[key].is_idle}
+        active = opened.keys() - (was_idle & self._idle)
+        return live & (woken | active | (live - self._summaries.keys()))
 
     async def _all(self) -> set[int]:
         """Return the live databases, and forget the others."""

@@ -68,6 +68,7 @@ from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.replication.snapshots.channels import Channels
+from cluster_core.replication.subscriptions import Subscriptions
 from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.budgets import Budgets
 from cluster_core.server.databases import OpenDatabases
@@ -228,7 +229,11 @@ class Subsystems(ABC):
             silence_s=raft.election_ticks * raft.tick_ms / 1000,
         )
         self.rpc = PeerRpc(self.node_id, clock, self.relay, self.host.on_messages, first_number)
-        self.closed = ClosedTimestamps(self.host, self.rpc, clock)
+        subscriptions = Subscriptions(
+            self.node_id,
+            lambda node: self.placements.foreign_groups(node),  # noqa: PLW0108
+        )
+        self.closed = ClosedTimestamps(self.host, self.rpc, clock, subscriptions)
         self.staleness_bound = StalenessBound(
             clock,
             self.wall,
@@ -249,6 +254,7 @@ class Subsystems(ABC):
             clock,
             self.replica_tables,
             self.closed,
+            subscriptions,
             cluster_version=self.router.cluster_version,
             first_number=first_number,
             asked=self.staleness_bound.ask,

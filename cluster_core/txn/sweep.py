@@ -22,6 +22,7 @@ from cluster_core.errors import KotobaError
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.waiters import concurrently
+from cluster_core.replication.watches import Selection
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_idempotency_record, owner_of, owners_refused
 from cluster_core.txn.participant import BEGIN_FLOOR, begin_floor
@@ -46,6 +47,11 @@ than this rate if they were also written faster.
 _Pair = tuple[bytes, bytes]
 
 
+def _leads_transactions(replica: Replica) -> bool:
+    is_led = replica.group != META_GROUP and replica.evaluation is not None
+    return is_led and bool(replica.intents or replica.records)
+
+
 class Sweep:
     """Background task that triggers transaction recovery and deletes expired records.
 
@@ -62,6 +68,7 @@ class Sweep:
         config: ClusterConfig,
     ) -> None:
         self._router = router
+        self._undecided = Selection(router.host.watch(), _leads_transactions)
         self._recovery_of = recovery_of
         self._count_of = count_of
         self._clock = clock
@@ -88,9 +95,7 @@ class Sweep:
             looks = Ticker(self._config.sweep_interval_ms / 1000)
             while True:
                 await looks.next()
-                for replica in self._led():
-                    if not (replica.intents or replica.records):
-                        continue
+                for replica in self._undecided.replicas():
                     before = under_way.get(replica.group)
                     if before is None or before.done():
                         under_way[replica.group] = tasks.create_task(self._recover(replica))

@@ -33,7 +33,8 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.hlc import HybridClock, format_timestamp
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock, format_timestamp
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
@@ -78,6 +79,9 @@ read separately, in pieces.
 
 SLICE_CHANGES: Final = 500
 """Changes decoded or delivered between two yields to the event loop: about 3 ms."""
+
+SUBSCRIBE_S: Final = 5.0
+"""The longest wait for the first closed timestamps of a subscription. They take a few ticks."""
 
 RESOLVED_EVERY_S: Final = 1.0
 """The interval between Resolved events while nothing changes."""
@@ -197,23 +201,36 @@ class Feed:
             self._start_catching_up(subscription)
         while True:
             await self._bus.listened()
+            latest_start = await self._subscribe()
             await asyncio.wait([self._closed.advanced()], timeout=RESOLVED_EVERY_S)
             await asyncio.sleep(GATHER_S)
             if not self._bus.change_listeners:
                 continue
             try:
-                await self._publish()
+                await self._publish(latest_start)
             except (HistoryCollected, HistoryLost) as error:
                 self._bus.fail_changes(error)
             except KotobaError as error:
                 log.debug("the feed waits: %s", error.detail)
                 await asyncio.sleep(RETRY_S)
 
-    async def _publish(self) -> None:
+    async def _subscribe(self) -> Timestamp:
+        """Wait for the closed timestamps, on a server without a replica of the database.
+
+        Returns the latest time at which the feed may start, so that it skips no write made
+        meanwhile.
+        """
+        if self._bus.resolved is not None or not self._closed.awaits(self._groups):
+            return TIMESTAMP_MAX
+        listened_at = self._clock.latest
+        await self._closed.announced(self._groups, within(SUBSCRIBE_S))
+        return listened_at
+
+    async def _publish(self, latest_start: Timestamp) -> None:
         """Publish all changes up to the lowest closed timestamp."""
         bus, clock = self._bus, asyncio.get_running_loop().time
         if bus.resolved is None:
-            self._begin()
+            self._begin(latest_start)
         while bus.resolved is not None and bus.resolved < (upto := self._closed_everywhere()):
             begin = bus.resolved
             changes, reached = await self.gather(begin, upto)
@@ -237,10 +254,11 @@ class Feed:
         for subscription in self._bus.fall_behind(upto):
             self._start_catching_up(subscription)
 
-    def _begin(self) -> None:
-        """Start at the lowest closed timestamp. All future writes are above it."""
-        now = self._closed_everywhere()
-        if now and now >= max(self._sources.begins, self._created_at):
+    def _begin(self, latest: Timestamp) -> None:
+        """Start at the lowest closed timestamp or at ``latest``. All future writes are above it."""
+        now, begins = self._closed_everywhere(), max(self._sources.begins, self._created_at)
+        if now and now >= begins:
+            now = min(now, max(latest, begins))
             self._bus.resolved = now
             self._bus.publish(Resolved(timestamp=now))
 

@@ -169,6 +169,7 @@ class Backups:
         if len(cursor) > POSITION_BYTES_MAX or (cursor and upto is None):
             why = "must be the cursor of the previous page, sent with the same upto"
             raise invalid([{"where": "cursor", "why": why}])
+        await self._closed.announced(info.partitions.groups, deadline)
         closed = self._closed.among(info.partitions.groups)
         span = Span(self._context.cluster_id, after, closed if upto is None else upto)
         if not closed or max(span.upto, after or 0) > closed:

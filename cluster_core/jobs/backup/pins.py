@@ -43,6 +43,7 @@ from cluster_core.replication.mvcc_gc import Pinned, pin, pinned
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import ignore_outcome
+from cluster_core.replication.watches import Selection
 from cluster_core.storage import keys
 
 __all__ = [
@@ -124,6 +125,9 @@ class Pins:
         self._cluster = cluster_id
         self._databases = databases
         self._is_full = is_full
+        self._lowest = Pinned()
+        """The applied lowest pin, as of the last look."""
+        self._outdated = Selection(router.host.watch(), self._needs_look)
         meta.serve(_PUT, self._serve_put)
         meta.serve(_REMOVE, self._serve_remove)
         meta.serve(_LIST, self._serve_table)
@@ -318,11 +322,20 @@ class Pins:
         await (self._adopt(replica, evaluation, wanted) or confirm(replica))
         return kept_since
 
+    def _has(self, evaluation: Evaluation, wanted: Pinned) -> bool:
+        there = pinned(evaluation)
+        return wanted.version <= there.version and there.cluster in ("", self._cluster)
+
+    def _needs_look(self, replica: Replica) -> bool:
+        evaluation = replica.evaluation
+        if evaluation is None:
+            return False
+        return replica.group == META_GROUP or not self._has(evaluation, self._lowest)
+
     def _adopt(
         self, replica: Replica, evaluation: Evaluation, wanted: Pinned
     ) -> asyncio.Future[Timestamp] | None:
-        there = pinned(evaluation)
-        if wanted.version <= there.version and there.cluster in ("", self._cluster):
+        if self._has(evaluation, wanted):
             return None
         draft = replica.draft()
         draft.advance(self._clock.now())
@@ -334,7 +347,10 @@ class Pins:
         if self._meta.replica is None:
             return
         lowest = self._applied().pinned
-        for replica in list(self._router.host.replicas.values()):
+        if lowest != self._lowest:
+            self._lowest = lowest
+            self._outdated.reconsider()
+        for replica in self._outdated.replicas():
             evaluation = replica.evaluation
             if evaluation is None or not replica.is_leader:
                 continue

@@ -18,12 +18,13 @@ import msgspec
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.supervision import spawn
-from cluster_core.common.types import GroupId, NodeId
+from cluster_core.common.types import META_GROUP, GroupId, NodeId
 from cluster_core.errors import OutcomeUnknown
 from cluster_core.raft.roles import Role
 from cluster_core.replication.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
+from cluster_core.replication.watches import Selection
 
 __all__ = ["LeaderBalancer"]
 
@@ -59,6 +60,7 @@ class LeaderBalancer:
         self._host = router.host
         self._tables = router.tables
         self._peers_up = peers_up
+        self._displaced = Selection(self._host.watch(), self._may_be_displaced)
         self._leaving: set[NodeId] = set()
         """Connected peers that are about to stop. No leadership is transferred to them."""
         router.rpc.serve(_TRANSFER, self._serve_transfer)
@@ -72,13 +74,17 @@ class LeaderBalancer:
         table = self._tables[group]
         return table.members[table.voters[0]]
 
+    def _may_be_displaced(self, replica: Replica) -> bool:
+        """True for a leader that is not the preferred one. A new table wakes only a partition."""
+        if replica.evaluation is None:
+            return False
+        return replica.group == META_GROUP or self.preferred(replica.group) != self._host.node_id
+
     def send_home(self, now: float, unfit: Collection[NodeId]) -> None:
         """Transfer groups to their preferred leaders, except to ``unfit`` servers."""
         sent = 0
-        for group, replica in self._host.replicas.items():
-            if replica.evaluation is None:
-                continue
-            home = self.preferred(group)
+        for replica in self._displaced.replicas():
+            home = self.preferred(replica.group)
             since = self._peers_up.get(home)
             if sent == TRANSFERS_MAX or since is None or now - since < PREFER_AFTER_S:
                 continue
@@ -99,6 +105,8 @@ class LeaderBalancer:
 
         Affects groups that have disk space only elsewhere, or all groups with ``all_of_them``.
         """
+        if not unfit:
+            return
         for replica in self._host.replicas.values():
             if all_of_them or (replica.room == "elsewhere" and replica.evaluation is not None):
                 fit = [node for node in self._heirs(replica) if node not in unfit]

@@ -19,6 +19,7 @@ from cluster_core.raft import Configuration
 from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.watches import Watch
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
 from tests.simulation.harness.loop import SimLoop
@@ -65,7 +66,10 @@ class Leader:
             raft=SimpleNamespace(configuration=Configuration.of([1, 2, 3], [4]), voters=(1, 2, 3)),
             require_intact=lambda: None,
         )
-        self.host = SimpleNamespace(node_id="node1", replicas={GROUP: self.replica})
+        replicas = {GROUP: self.replica}
+        self.host = SimpleNamespace(
+            node_id="node1", replicas=replicas, watch=lambda: Watch(replicas, awake=replicas)
+        )
         self.comparison = ConsistencyChecker(
             cast("Any", self.host),
             cast("Any", self.rpc),

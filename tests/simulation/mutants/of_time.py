@@ -22,6 +22,7 @@ from cluster_core.replication.clock_skew import ClockSkewMonitor, Reading
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.heartbeats import CoalescedHeartbeats
+from cluster_core.replication.led_groups import Indexes
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.rpc import RAFT, PeerRpc
 from cluster_core.scan import local, scatter_gather
@@ -147,6 +148,16 @@ def closes_before_it_is_committed(patch: pytest.MonkeyPatch) -> None:
     """A timestamp is closed before its index commits, so a resolve may be lost and repeated."""
 
     patch.setattr(ClosedTimestamps, "_wait_for_index", ClosedTimestamps._complete)
+
+
+def closes_a_woken_group_at_its_old_index(patch: pytest.MonkeyPatch) -> None:
+    """A group that was quiescent keeps sharing their closed timestamp while it is written."""
+    relist = ClosedTimestamps._relist
+
+    def keep(self: ClosedTimestamps, shared: closed_timestamps._Shared, indexes: Indexes) -> None:
+        relist(self, shared, {**shared.indexes, **indexes})
+
+    patch.setattr(ClosedTimestamps, "_relist", keep)
 
 
 def serves_closed_timestamp_before_apply(patch: pytest.MonkeyPatch) -> None:
@@ -373,6 +384,14 @@ MUTANTS = [
         checker="closed timestamps",
         first=1,
         within=3,
+    ),
+    Mutant(
+        broken=closes_a_woken_group_at_its_old_index,
+        area=AREA,
+        rule="only quiescent groups share a closed timestamp",
+        scenario=Whole(Plan(seconds=4)),
+        checker="closed timestamps",
+        quick=False,
     ),
     Mutant(
         broken=serves_closed_timestamp_before_apply,

@@ -1,4 +1,4 @@
-"""Invariant: the cached replica state that a server reports to readers is never stale.
+"""Invariant: the cached replica state that a server reports to readers and peers is never stale.
 
 The server refreshes it only for groups that are marked as changed.
 """
@@ -26,6 +26,13 @@ def _check(node: Server) -> None:
     for group in sorted((host.replicas.keys() | seen.keys()) - due):
         assert _see(host.replicas.get(group)) == seen.get(group), (
             f"group {group}: {node.node_id} would tell readers of its replica what is so no more"
+        )
+    led = node.heartbeats._led
+    for group in sorted(led.quiescent.keys() - led._watch.noted - host.awake.keys()):
+        leader = host.replicas[group]
+        assert leader.is_leader, f"group {group}: {node.node_id} would close it as its leader"
+        assert leader.applied == led.quiescent[group], (
+            f"group {group}: {node.node_id} would close it at an old index"
         )
     for database in node.databases.opened.values():
         own = {
