@@ -15,7 +15,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import RAFT, Batch, Clock, Engine, Random
 from cluster_core.common.types import NodeName
 from cluster_core.errors import StorageFailed
-from cluster_core.replication.host import CEILING_KEY
+from cluster_core.replication.flush_loop import CEILING_KEY
 from cluster_core.storage import MemoryEngine, keys
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.membership.members import Member, initial_members

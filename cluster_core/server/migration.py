@@ -79,7 +79,7 @@ from cluster_core.graph.model.records import first_record, next_record
 from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, encode_replica_record
 from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.command import Command, encode_command
-from cluster_core.replication.host import CEILING_KEY
+from cluster_core.replication.flush_loop import CEILING_KEY
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import APPLIED_STATE, applied_state

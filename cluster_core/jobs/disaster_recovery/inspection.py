@@ -26,7 +26,7 @@ from cluster_core.raft import UNKNOWN, Configuration, decode_configuration
 from cluster_core.raft.membership import ConfigurationLog
 from cluster_core.raft.messages import CONFIGURATION, Entry
 from cluster_core.replication.command import decode_command
-from cluster_core.replication.host import CEILING_KEY
+from cluster_core.replication.flush_loop import CEILING_KEY
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import CONFIGURATION_STATE, read_applied
 from cluster_core.replication.snapshots.staging import Staging

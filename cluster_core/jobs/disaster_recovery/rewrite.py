@@ -24,7 +24,7 @@ from cluster_core.jobs.rebalance.local_replicas import (
 from cluster_core.raft import Configuration, encode_configuration
 from cluster_core.raft.messages import CONFIGURATION, Entry, HardState
 from cluster_core.replication.command import Command, encode_command
-from cluster_core.replication.host import CEILING_KEY
+from cluster_core.replication.flush_loop import CEILING_KEY
 from cluster_core.replication.log_store import LogStore, first_entry
 from cluster_core.replication.replica import applied_state
 from cluster_core.storage import keys

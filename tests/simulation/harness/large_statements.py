@@ -18,7 +18,7 @@ from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.deletion import Deletion
 from cluster_core.coordinator.write import paged_items
-from cluster_core.replication import host
+from cluster_core.replication import flush_loop
 from cluster_core.txn import read_validation
 from cluster_core.txn.items import TransactionItem
 from cluster_core.txn.segmentation import needs_segments
@@ -54,5 +54,5 @@ def low_thresholds() -> Iterator[None]:
         patch.setattr(Deletion, "__init__", with_small_hubs)
         patch.setattr(paged_items, "PAGE_BYTES", 300)
         patch.setattr(read_validation, "WALKED_PER_TURN", 2)
-        patch.setattr(host, "APPLY_BYTES_PER_FLUSH", 300)
+        patch.setattr(flush_loop, "APPLY_BYTES_PER_FLUSH", 300)
         yield
