@@ -2,6 +2,9 @@
 
 It measures the time to create one, what idle ones cost a server, how they slow down ``neo4j``, how
 soon all are writable after a kill, and whether twice the servers serve twice the busy databases.
+
+The cost of idle databases is the difference between two clusters, one with and one without them.
+They take turns in short rounds, so that a drift of the machine's speed affects both alike.
 """
 
 from __future__ import annotations
@@ -22,12 +25,15 @@ from benchmarks.command import say, start
 from benchmarks.usage import core_percent, cpu_s, resident_mib
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
-__all__ = ["Busy", "Crowd", "Sample", "lines", "measure_busy", "measure_crowd"]
+__all__ = ["Busy", "Cost", "Crowd", "Sample", "lines", "measure_busy", "measure_crowd"]
 
 ACCOUNTS: Final = 20
 PATIENCE_S: Final = 120.0
 WRITERS: Final = 16
 """The concurrent requests that write to all databases after a kill."""
+
+ROUND_S: Final = 0.25
+"""The time for which one cluster is measured before the other takes its turn."""
 
 _CONSTRAINT: Final = "CREATE CONSTRAINT FOR (a:Account) REQUIRE a.id IS UNIQUE"
 _FILL: Final = "UNWIND range(0, $id) AS id CREATE (:Account {id: id, balance: 0})"
@@ -36,18 +42,29 @@ _WRITE: Final = "MATCH (a:Account {id: $id}) SET a.balance = a.balance + 1"
 
 
 @dataclass(slots=True)
+class Cost:
+    """The median latency of a statement, and the CPU time of all servers for each one.
+
+    The CPU time includes what the servers do periodically meanwhile.
+    """
+
+    latency_ms: float
+    cpu_ms: float
+
+
+@dataclass(slots=True)
 class Sample:
-    """The idle cost of the most expensive server, and the median latencies on ``neo4j``."""
+    """The idle cost of the most expensive server, and the cost of statements on ``neo4j``."""
 
     core_percent: float
     mib: float
-    read_ms: float
-    write_ms: float
+    read: Cost
+    write: Cost
 
 
 @dataclass(slots=True)
 class Crowd:
-    """Three servers, before and after they get small databases."""
+    """Three servers without small databases, and three with them."""
 
     alone: Sample
     crowded: Sample
@@ -95,8 +112,8 @@ def lines(crowd: Crowd | None, busy: Sequence[Busy]) -> list[str]:
             ),
             ("all writable after a kill", f"{crowd.writable_s:.1f} s"),
             ("creating one", f"median {median(times):.2f} s, worst {max(times):.2f} s"),
-            ("a read on neo4j beside them", _change(before.read_ms, after.read_ms)),
-            ("a write on neo4j beside them", _change(before.write_ms, after.write_ms)),
+            ("a read on neo4j beside them", _change(before.read, after.read)),
+            ("a write on neo4j beside them", _change(before.write, after.write)),
         ]
     rows += [
         (
@@ -108,25 +125,28 @@ def lines(crowd: Crowd | None, busy: Sequence[Busy]) -> list[str]:
     return [f"| {measure} | {result} |" for measure, result in rows]
 
 
-def _change(before_ms: float, after_ms: float) -> str:
-    return f"{after_ms:.2f} ms ({100 * (after_ms / before_ms - 1):+.0f} %)"
+def _change(before: Cost, after: Cost) -> str:
+    latency, cpu = after.latency_ms / before.latency_ms - 1, after.cpu_ms / before.cpu_ms - 1
+    return (
+        f"{after.latency_ms:.2f} ms ({100 * latency:+.0f} %), "
+        f"{after.cpu_ms:.2f} ms of server CPU ({100 * cpu:+.0f} %)"
+    )
 
 
 def measure_crowd(count: int, seconds: float) -> Crowd:
     """Each database is used through every server, so that all have opened it."""
     with LocalCluster(3) as cluster, httpx.Client(timeout=PATIENCE_S, trust_env=False) as http:
         cluster.wait_settled(PATIENCE_S)
-        _fill(http, cluster.urls, "neo4j")
-        say("measuring neo4j alone")
-        alone = _sample(cluster, http, seconds)
         names, creations = [f"tenant{number}" for number in range(count)], []
         for number, name in enumerate(names):
             if number % 25 == 0:
                 say(f"creating database {number + 1} of {count}")
             creations.append(_create(http, cluster.urls[number % 3], name))
             _fill(http, cluster.urls, name)
-        say(f"measuring neo4j beside {count} databases")
-        crowded = _sample(cluster, http, seconds)
+        say(f"measuring neo4j alone and beside {count} databases")
+        with LocalCluster(3) as baseline:
+            baseline.wait_settled(PATIENCE_S)
+            alone, crowded = _samples([baseline, cluster], http, seconds)
         say("killing a server")
         victim = cluster.wait_leader(PATIENCE_S)
         urls = [node.url for name, node in cluster.nodes.items() if name != victim]
@@ -175,21 +195,46 @@ def _fill(http: httpx.Client, urls: Sequence[str], database: str) -> None:
         http.post(**_request(url, database, _WRITE)).raise_for_status()
 
 
-def _sample(cluster: LocalCluster, http: httpx.Client, seconds: float) -> Sample:
+def _samples(clusters: Sequence[LocalCluster], http: httpx.Client, seconds: float) -> list[Sample]:
+    for cluster in clusters:
+        _fill(http, cluster.urls, "neo4j")
     time.sleep(seconds)  # a settling period, so that the setup does not count as idle cost
-    percent = max(core_percent(cluster, seconds))
-    read, write = (_latency_ms(http, cluster.urls, text, seconds) for text in (_READ, _WRITE))
-    return Sample(percent, max(resident_mib(cluster)), read, write)
+    percents = [max(core_percent(cluster, seconds)) for cluster in clusters]
+    mibs = [max(resident_mib(cluster)) for cluster in clusters]
+    _costs(clusters, http, _READ, seconds / 4)  # warms up both
+    reads, writes = (_costs(clusters, http, text, seconds) for text in (_READ, _WRITE))
+    return list(map(Sample, percents, mibs, reads, writes))
 
 
-def _latency_ms(http: httpx.Client, urls: Sequence[str], statement: str, seconds: float) -> float:
-    times: list[float] = []
+def _costs(
+    clusters: Sequence[LocalCluster], http: httpx.Client, statement: str, seconds: float
+) -> list[Cost]:
+    """Run ``statement`` for ``seconds`` on each cluster, in rounds that alternate their order."""
+    rounds = max(1, round(seconds / ROUND_S))
+    latencies: list[list[float]] = [[] for _ in clusters]
+    cpu = [0.0] * len(clusters)
+    turns = list(enumerate(clusters))
+    for _ in range(rounds):
+        for place, cluster in turns:
+            before = sum(cpu_s(cluster))
+            _repeat(http, cluster.urls, statement, seconds / rounds, latencies[place])
+            cpu[place] += sum(cpu_s(cluster)) - before
+        turns.reverse()
+    return [
+        Cost(1000 * median(times), 1000 * used / len(times))
+        for times, used in zip(latencies, cpu, strict=True)
+    ]
+
+
+def _repeat(
+    http: httpx.Client, urls: Sequence[str], statement: str, seconds: float, times: list[float]
+) -> None:
+    """Send ``statement`` to the servers in turn, and append each latency to ``times``."""
     until = time.monotonic() + seconds
     while (began := time.monotonic()) < until:
         request = _request(urls[len(times) % len(urls)], "neo4j", statement, len(times))
         http.post(**request).raise_for_status()
         times.append(time.monotonic() - began)
-    return 1000 * median(times)
 
 
 async def _write_to_all(urls: Sequence[str], databases: Sequence[str]) -> None:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.databases import Busy, Crowd, Sample, lines, measure_busy, measure_crowd
+from benchmarks.databases import Busy, Cost, Crowd, Sample, lines, measure_busy, measure_crowd
 
 
 def test_the_table_compares_each_result_with_its_baseline():
-    crowd = Crowd(Sample(1, 100, 2, 4), Sample(3.5, 160, 2.2, 4), [0.02, 0.03, 0.4], 1.25)
+    alone = Sample(1, 100, Cost(2, 1), Cost(4, 3))
+    crowded = Sample(3.5, 160, Cost(2.2, 1.05), Cost(4, 3))
+    crowd = Crowd(alone, crowded, [0.02, 0.03, 0.4], 1.25)
     table = "\n".join(lines(crowd, [Busy(3, 10, 2), Busy(6, 20, 2.2)]))
     assert "3 small databases | 3.5 % of a core (1.0 % without), +60 MiB" in table
     assert "median 0.03 s, worst 0.40 s" in table
-    assert "a read on neo4j beside them | 2.20 ms (+10 %)" in table
+    assert "a read on neo4j beside them | 2.20 ms (+10 %), 1.05 ms of server CPU (+5 %)" in table
     assert "12 busy databases on 6 servers | 2.20 ms (1.10 times)" in table
 
 
