@@ -8,12 +8,9 @@ from typing import Any
 import pytest
 
 from kotoba_client import Client
-from tests.dashboard.visit import Visitor, drawn, eventually, expect, place_of, run
-from tests.documents import ROOT
+from tests.dashboard.visit import Visitor, drawn, eventually, expect, look, place_of, run
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
-
-AXE = ROOT / "clients/dashboard/node_modules/axe-core/axe.min.js"
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
@@ -46,12 +43,3 @@ def test_pages_have_no_accessibility_violations(
     page.get_by_role("link", name="Cluster").click()
     expect(page.get_by_role("heading", name="API keys")).to_be_visible()
     look(page, "the cluster")
-
-
-def look(page: Any, what: str) -> None:
-    page.evaluate(AXE.read_text())
-    found = page.evaluate("() => axe.run()")["violations"]
-    assert not found, f"{what}: " + "\n".join(
-        f"{rule['id']}, {rule['help']}: {[node['html'][:160] for node in rule['nodes'][:4]]}"
-        for rule in found
-    )

@@ -8,6 +8,7 @@ from types import TracebackType
 from typing import Any, Final, Self
 
 from tests import waiting
+from tests.documents import ROOT
 
 __all__ = [
     "BROWSER",
@@ -18,12 +19,14 @@ __all__ = [
     "drawn",
     "eventually",
     "expect",
+    "look",
     "place_of",
     "run",
     "write",
 ]
 
 BROWSER: Final = shutil.which("chromium")
+AXE: Final = ROOT / "clients/dashboard/node_modules/axe-core/axe.min.js"
 OPTIONS: Final = (
     # Keep Chromium from contacting its vendor.
     "--disable-background-networking",
@@ -147,3 +150,13 @@ def place_of(page: Any, name: str) -> tuple[float, float]:
     eventually(is_still)
     x, y = places[-1]
     return x, y
+
+
+def look(page: Any, what: str) -> None:
+    """Assert that axe-core finds no accessibility violation on the page."""
+    page.evaluate(AXE.read_text())
+    found = page.evaluate("() => axe.run()")["violations"]
+    assert not found, f"{what}: " + "\n".join(
+        f"{rule['id']}, {rule['help']}: {[node['html'][:160] for node in rule['nodes'][:4]]}"
+        for rule in found
+    )

@@ -20,6 +20,22 @@ const LIGHT = {
   fill: "#eaedf2",
   trouble: "#b93a0a",
   labels: ["#1a6bd8", "#ad2f7f", "#175e42", "#7a4fd0", "#0b7a8f", "#75640a"],
+  categories: [
+    "#2272d9",
+    "#e8820c",
+    "#1c9a5b",
+    "#d6336c",
+    "#7a4fd0",
+    "#19b0c7",
+    "#8a5426",
+    "#a9b012",
+    "#ee8fd0",
+    "#173a70",
+  ],
+  otherValue: "#8b93a1",
+  noValue: "#cdd2da",
+  /** From low to high values. The contrast with the ground rises along it in both themes. */
+  gradient: ["#e9bc3c", "#4fb36b", "#1e8a9c", "#3152a8", "#3d1466"],
 } as const;
 
 const DARK: {
@@ -37,16 +53,35 @@ const DARK: {
   fill: "#1c2129",
   trouble: "#ff8f5c",
   labels: ["#4a97e0", "#e0a8cc", "#35d098", "#b09af5", "#58c4d4", "#cfc05c"],
+  categories: [
+    "#4a97e0",
+    "#f59e3b",
+    "#35c88a",
+    "#f2608f",
+    "#a78bfa",
+    "#62dcec",
+    "#b07c52",
+    "#d6d94a",
+    "#f7bde4",
+    "#dbe7fb",
+  ],
+  otherValue: "#7d8696",
+  noValue: "#414856",
+  gradient: ["#6a4cc0", "#3a80d2", "#22b0ac", "#7bd668", "#fbe94e"],
 };
 
 /** Returns `colour` faded towards the background. */
 export function faint(colour: string): string {
-  const ground = partsOf(colours().ground);
-  const share = isDark.value ? 0.38 : 0.4;
-  const mixed = partsOf(colour).map((part, i) =>
-    Math.round(part * share + (ground[i] ?? 0) * (1 - share)),
+  return mix(colours().ground, colour, isDark.value ? 0.38 : 0.4);
+}
+
+/** Returns the colour that lies `share` of the way between two colours. All are `#rrggbb`. */
+export function mix(from: string, to: string, share: number): string {
+  const start = partsOf(from);
+  const parts = partsOf(to).map((part, i) =>
+    Math.round(part * share + (start[i] ?? 0) * (1 - share)),
   );
-  return `rgb(${mixed.join(",")})`;
+  return `#${parts.map((part) => part.toString(16).padStart(2, "0")).join("")}`;
 }
 
 function partsOf(colour: string): number[] {

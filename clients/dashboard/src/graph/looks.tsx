@@ -63,11 +63,19 @@ export function dashesOf(label: string): readonly number[] {
   return DASHES[placeIn(edgeLabels, label) % DASHES.length] ?? [];
 }
 
-export function NodeSymbol({ label, size = 12 }: { label: string | undefined; size?: number }) {
+export function NodeSymbol({
+  label,
+  size = 12,
+  fill,
+}: {
+  label: string | undefined;
+  size?: number;
+  fill?: string | undefined;
+}) {
   const { colour, path } = lookOf(label);
   return (
     <svg class="symbol" width={size} height={size} viewBox="0 0 12 12" aria-hidden="true">
-      <path d={path} fill={colour} />
+      <path d={path} fill={fill ?? colour} />
     </svg>
   );
 }

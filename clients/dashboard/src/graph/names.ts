@@ -64,12 +64,12 @@ export function inferCaption(label: string, sample: readonly Node[]): void {
   }
 }
 
-/** Returns the property that best tells these nodes apart, other than `except`. */
-export function mostDistinctive(nodes: readonly Node[], except?: string): string | undefined {
-  const all = new Set(nodes.flatMap(({ properties }) => Object.keys(properties)));
+/** Returns the property that best tells these entities apart, other than `except`. */
+export function mostDistinctive(entities: readonly Entity[], except?: string): string | undefined {
+  const all = new Set(entities.flatMap(({ properties }) => Object.keys(properties)));
   let best: { property?: string; worth: number } = { worth: 0 };
   for (const property of all) {
-    const values = new Set(nodes.map(({ properties }) => properties[property]).filter(isName));
+    const values = new Set(entities.map(({ properties }) => properties[property]).filter(isName));
     const worth = [...values].reduce((sum: number, value) => sum + worthOf(property, value), 0);
     if (worth > best.worth && property !== except) best = { property, worth };
   }
@@ -89,7 +89,7 @@ function isName(value: unknown): value is string | number {
   return typeof value === "number" || (typeof value === "string" && value !== "");
 }
 
-const ALPHABET = new Intl.Collator("en", { numeric: true });
+export const ALPHABET = new Intl.Collator("en", { numeric: true });
 
 /** Sorts property keys: names first, then identifiers, then the rest, each alphabetically. */
 export function inReadingOrder(keys: readonly string[]): string[] {

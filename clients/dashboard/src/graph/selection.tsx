@@ -3,14 +3,15 @@
 import { useSignal } from "@preact/signals";
 import type { Edge, Entity } from "kotoba-client";
 import { client } from "../client.js";
-import { Confirm, CopyButton, count, number, Panel } from "../parts.js";
+import { Confirm, CopyButton, count, Panel } from "../parts.js";
+import { encoding } from "../picture/encoding.js";
 import { type Details, details } from "./details.js";
-import { drawing, remove, selected } from "./drawing.js";
+import { remove, selected } from "./drawing.js";
 import { EntityForm } from "./entity-form.js";
-import { expand } from "./explore.js";
 import { valueText } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
 import { inReadingOrder, isEdge, isVirtual, nameOf, shortCid } from "./names.js";
+import { Neighbours, NodeLink, Parallels } from "./relationships.js";
 import { Versions } from "./versions.js";
 
 /** A virtual entity is not stored, so it only shows its properties. */
@@ -29,7 +30,7 @@ export function Selection({ entity }: { entity: Entity }) {
         isEdge(entity) ? (
           <EdgeSymbol label={entity.label} />
         ) : (
-          <NodeSymbol label={entity.labels[0]} />
+          <NodeSymbol label={entity.labels[0]} fill={encoding.value.colouring?.colourOf(entity)} />
         )
       }
       title={isEdge(entity) ? entity.label : nameOf(entity)}
@@ -43,6 +44,7 @@ export function Selection({ entity }: { entity: Entity }) {
       )}
       {mode.value === "history" && <Versions cid={entity.cid} />}
       {mode.value === "look" && !isEdge(entity) && known && <Neighbours details={known} />}
+      {mode.value === "look" && isEdge(entity) && <Parallels edge={entity} />}
       {mode.value === "look" && <Place cid={entity.cid} details={known} />}
       {mode.value === "delete" && <Deletion entity={entity} details={known} onDone={look} />}
       {(mode.value === "look" || mode.value === "history") && (
@@ -71,17 +73,8 @@ export function Selection({ entity }: { entity: Entity }) {
 function Ends({ edge }: { edge: Edge }) {
   return (
     <>
-      <Named cid={edge.source_cid} /> to <Named cid={edge.target_cid} />
+      <NodeLink cid={edge.source_cid} /> to <NodeLink cid={edge.target_cid} />
     </>
-  );
-}
-
-function Named({ cid }: { cid: string }) {
-  const node = drawing.value.nodes.get(cid);
-  return (
-    <button type="button" class="link" onClick={() => (selected.value = cid)}>
-      {node ? nameOf(node) : shortCid(cid)}
-    </button>
   );
 }
 
@@ -97,82 +90,6 @@ function Properties({ properties }: { properties: Entity["properties"] }) {
         </div>
       ))}
     </dl>
-  );
-}
-
-interface Group {
-  readonly label: string;
-  readonly isIn: boolean;
-  readonly edges: readonly Edge[];
-}
-
-function Neighbours({ details: { cid, edges, hasMore } }: { details: Details }) {
-  if (!edges.length) return <p class="quiet">No relationships.</p>;
-  return (
-    <>
-      <h3>
-        Relationships <span>drawn</span>
-      </h3>
-      <ul class="neighbours">
-        {groupsOf(cid, edges).map((group) => (
-          <GroupRow key={`${group.isIn}${group.label}`} cid={cid} group={group} hasMore={hasMore} />
-        ))}
-      </ul>
-    </>
-  );
-}
-
-function groupsOf(cid: string, edges: readonly Edge[]): Group[] {
-  const groups = new Map<string, Edge[]>();
-  for (const edge of edges) {
-    const key = `${edge.target_cid === cid ? "in" : "out"} ${edge.label}`;
-    groups.set(key, [...(groups.get(key) ?? []), edge]);
-  }
-  return [...groups]
-    .map(([key, edges]) => ({ label: edges[0]?.label ?? "", isIn: key.startsWith("in"), edges }))
-    .sort((a, b) => a.label.localeCompare(b.label) || Number(b.isIn) - Number(a.isIn));
-}
-
-/** A group of neighbours. A click adds the missing ones to the graph view and lists them. */
-function GroupRow({
-  cid,
-  group: { label, isIn, edges },
-  hasMore,
-}: {
-  cid: string;
-  group: Group;
-  hasMore: boolean;
-}) {
-  const isOpen = useSignal(false);
-  const shown = edges.filter((edge) => drawing.value.edges.has(edge.cid));
-  const toggle = async (): Promise<void> => {
-    isOpen.value = !isOpen.value;
-    if (isOpen.value && shown.length < edges.length)
-      await expand(cid, { label, direction: isIn ? "in" : "out" });
-  };
-  return (
-    <li>
-      <button type="button" aria-expanded={isOpen.value} onClick={() => void toggle()}>
-        <EdgeSymbol label={label} reversed={isIn} />
-        <span class="name">
-          {label} <span>{isIn ? "in" : "out"}</span>
-        </span>
-        <span>
-          {shown.length} of {number(edges.length)}
-          {hasMore && "+"}
-        </span>
-      </button>
-      {isOpen.value && (
-        <p>
-          {shown.map((edge, i) => (
-            <span key={edge.cid}>
-              {i > 0 && ", "}
-              <Named cid={isIn ? edge.source_cid : edge.target_cid} />
-            </span>
-          ))}
-        </p>
-      )}
-    </li>
   );
 }
 
@@ -203,12 +120,13 @@ function Deletion({
   details: Details | undefined;
   onDone: () => void;
 }) {
-  const edges = known?.edges.length ?? 0;
-  const isAlone = isEdge(entity) || !edges;
+  const edges = known?.degrees?.reduce((sum, { total }) => sum + total, 0);
+  const isAlone = isEdge(entity) || edges === 0;
+  const attached = edges === undefined ? "relationships" : count(edges, "relationship");
   const name = isEdge(entity) ? `this ${entity.label}` : nameOf(entity);
   return (
     <Confirm
-      title={`Delete ${name}${isAlone ? "" : ` and its ${known?.hasMore ? "more than " : ""}${count(edges, "relationship")}`}?`}
+      title={`Delete ${name}${isAlone ? "" : ` and its ${attached}`}?`}
       text="Its earlier versions stay readable for the retention period, one day by default."
       action="Delete"
       onConfirm={async () => {

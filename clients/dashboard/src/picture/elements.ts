@@ -1,11 +1,16 @@
 /** Cytoscape data of nodes and edges. */
 
 import type { Edge, Node } from "kotoba-client";
+import type { Bundle } from "../graph/bundles.js";
 import { dashesOf, lookOf } from "../graph/looks.js";
 import { nameOf } from "../graph/names.js";
+import { number } from "../parts.js";
 import { faint } from "../theme.js";
+import type { Encoding } from "./encoding.js";
 
 const CAPTION_CHARACTERS_MAX = 34;
+const LINE_PX_MAX = 4;
+const OPAQUE_LINES_MAX = 150;
 
 export function degreesOf(edges: ReadonlyMap<string, Edge>): Map<string, number> {
   const degrees = new Map<string, number>();
@@ -15,29 +20,49 @@ export function degreesOf(edges: ReadonlyMap<string, Edge>): Map<string, number>
   return degrees;
 }
 
-/** A node grows with its degree, and shrinks with the `total` number of nodes. */
-export function nodeData(node: Node, degree: number, total: number) {
-  const { colour, shape } = lookOf(node.labels[0]);
+/** All nodes shrink as their `total` number grows. */
+export function nodeData(
+  node: Node,
+  degree: number,
+  total: number,
+  { colouring, sizing }: Encoding,
+) {
+  const look = lookOf(node.labels[0]);
+  const colour = colouring?.colourOf(node) ?? look.colour;
+  const base = Math.max(7, 26 - 3 * Math.log(total));
   return {
     id: node.cid,
     name: shortened(nameOf(node)),
     colour,
     faint: faint(colour),
-    shape,
-    size: Math.max(7, 26 - 3 * Math.log(total)) + 2.2 * Math.sqrt(Math.min(degree, 30)),
+    shape: look.shape,
+    size: sizing
+      ? 0.8 * base + (base + 20) * sizing.shareOf(node)
+      : base + 2.2 * Math.sqrt(Math.min(degree, 30)),
   };
 }
 
-export function edgeData({ cid, label, source_cid, target_cid }: Edge) {
+/** A bundle is drawn as one line, which has the CID of its first edge and grows with their number. */
+export function edgeData(bundle: Bundle, showsType: boolean, opacity: number) {
+  const [{ cid, label, source_cid, target_cid }] = bundle;
   const dashes = dashesOf(label);
+  const count = bundle.length > 1 ? `×${number(bundle.length)}` : "";
   return {
     id: cid,
-    name: shortened(label),
+    name: showsType ? `${shortened(label)} ${count}`.trim() : count,
     source: source_cid,
     target: target_cid,
+    width: Math.min(1 + 0.5 * Math.log2(bundle.length), LINE_PX_MAX),
+    opacity,
     line: dashes.length ? "dashed" : "solid",
     dashes: dashes.length ? [...dashes] : [1, 0],
   };
+}
+
+/** Lines are translucent in a large, dense graph, where they would merge into a solid area. */
+export function opacityOf(lines: number, nodes: number): number {
+  const opaque = Math.max(OPAQUE_LINES_MAX, 2.5 * nodes);
+  return Math.min(1, Math.max(0.25, Math.round((10 * opaque) / lines) / 10));
 }
 
 function shortened(text: string): string {

@@ -12,7 +12,7 @@ export const NARROW_PX = 480;
 
 const pen = document.createElement("canvas").getContext("2d");
 
-export function placeCaptions(view: Core, showsTypes: boolean): void {
+export function placeCaptions(view: Core): void {
   const zoom = view.zoom();
   const nodes = nodesInSight(view);
   const captioned = nodes.map((node, i) => captionedOf(node, i < CAPTIONS_MAX));
@@ -20,7 +20,7 @@ export function placeCaptions(view: Core, showsTypes: boolean): void {
   // With too many edges, captions do not try to avoid them.
   const lines = view.edges().length > CAPTIONS_MAX ? [] : view.edges().map(lineOf);
   const sides = captioned.slice(0, CAPTIONS_MAX).map((node) => space.beside(node, lines));
-  const typed = showsTypes ? edgesWithRoom(view, space) : [];
+  const typed = edgesWithRoom(view, space);
   view.batch(() => {
     view.elements("[caption = 'shown']").data("caption", "");
     sides.forEach((side, i) => {
@@ -28,7 +28,7 @@ export function placeCaptions(view: Core, showsTypes: boolean): void {
       if (side && node) node.data(captionData(side, node.data("size") as number, zoom));
     });
     for (const edge of typed)
-      edge.data({ caption: "shown", font: TYPE_FONT_PX / zoom, halo: 2 / zoom });
+      edge.data({ caption: "shown", font: TYPE_FONT_PX / zoom, halo: 1 / zoom });
   });
 }
 
@@ -50,7 +50,8 @@ function nodesInSight(view: Core): NodeSingular[] {
 /** Returns the caption priority of a node. */
 function weightOf(node: NodeSingular): number {
   return (
-    node.degree(false) +
+    (node.data("size") as number) +
+    node.degree(false) / 1_000 +
     (node.hasClass("near") ? 1_000 : 0) +
     (node.hasClass("chosen") ? 10_000 : 0)
   );
@@ -63,14 +64,14 @@ function captionedOf(node: NodeSingular, isNamed: boolean): Captioned {
   return { ...node.renderedPosition(), radius: node.renderedWidth() / 2, width };
 }
 
-/** Returns the edges whose type fits. Parallel edges of one type share a caption. */
+/** Returns the edges whose caption fits. Opposite edges with the same caption share it. */
 function edgesWithRoom(view: Core, space: CaptionSpace): EdgeSingular[] {
   const { x1, x2, y1, y2 } = view.extent();
   const candidates = new Map<string, EdgeSingular>();
   view.edges().forEach((edge) => {
     const [from, to] = [edge.source().position(), edge.target().position()];
     const [x, y] = [(from.x + to.x) / 2, (from.y + to.y) / 2];
-    if (edge.hasClass("far") || x < x1 || x2 < x || y < y1 || y2 < y) return;
+    if (!edge.data("name") || edge.hasClass("far") || x < x1 || x2 < x || y < y1 || y2 < y) return;
     const ends = [edge.source().id(), edge.target().id()].sort();
     candidates.set(`${ends.join()} ${edge.data("name")}`, edge);
   });

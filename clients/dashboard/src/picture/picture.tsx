@@ -8,6 +8,8 @@ import { chosenCaptions, nameOf } from "../graph/names.js";
 import { FitIcon, MinusIcon, PlusIcon } from "../icons.js";
 import { count } from "../parts.js";
 import { isDark } from "../theme.js";
+import type { Encoding } from "./encoding.js";
+import { Legend } from "./legend.js";
 import { View } from "./view.js";
 
 const STEPS: Readonly<Record<string, readonly [number, number]>> = {
@@ -29,11 +31,13 @@ export function downloadPicture(): void {
 
 export function Picture({
   drawing,
+  encoding,
   selected,
   onExpand,
   isHidden = false,
 }: {
   drawing: ReadonlySignal<Drawing>;
+  encoding?: ReadonlySignal<Encoding>;
   selected: Signal<string | undefined>;
   onExpand: (cid: string) => void;
   /** A hidden picture keeps its size, so that it is laid out for the space it will have. */
@@ -49,7 +53,7 @@ export function Picture({
     });
     view.current = current = made;
     const ends = [
-      effect(() => void made.show(drawing.value)),
+      effect(() => void made.show(drawing.value, encoding?.value ?? {})),
       effect(() => made.focus(selected.value)),
       effect(() => {
         isDark.value;
@@ -77,6 +81,7 @@ export function Picture({
   const node = nodes.get(selected.value ?? "");
   return (
     <div class={`picture ${isHidden ? "behind" : ""}`}>
+      {encoding && <Legend encoding={encoding.value} />}
       <div
         ref={place}
         class="canvas"

@@ -1,6 +1,6 @@
 /** Cytoscape stylesheet. */
 
-import type { NodeSingular, StylesheetJson } from "cytoscape";
+import type { EdgeSingular, NodeSingular, StylesheetJson } from "cytoscape";
 import { colours } from "../theme.js";
 
 export const FONT = '-apple-system, "Segoe UI", Roboto, "Liberation Sans", Arial, sans-serif';
@@ -37,10 +37,11 @@ export function styleOf(): StylesheetJson {
     {
       selector: "edge",
       style: {
-        width: 1,
+        width: "data(width)",
         "curve-style": "bezier",
         "control-point-step-size": 22,
         "line-color": edge,
+        "line-opacity": "data(opacity)" as never,
         "line-style": "data(line)" as never,
         "line-dash-pattern": "data(dashes)" as never,
         "target-arrow-color": edge,
@@ -60,8 +61,9 @@ export function styleOf(): StylesheetJson {
         "font-family": FONT,
         "font-size": "data(font)" as never,
         "text-rotation": "autorotate",
-        "text-outline-color": ground,
-        "text-outline-width": "data(halo)" as never,
+        "text-background-color": ground,
+        "text-background-opacity": 1,
+        "text-background-padding": "data(halo)",
         "z-index": 1,
       },
     },
@@ -78,11 +80,17 @@ export function styleOf(): StylesheetJson {
     {
       selector: "edge.near",
       style: {
-        width: 1.4,
+        width: (edge: EdgeSingular) => (edge.data("width") as number) + 0.4,
         "line-color": focusedEdge,
+        "line-opacity": 1,
         "target-arrow-color": focusedEdge,
         "arrow-scale": 0.9,
       },
+    },
+    // The many edges of a hub would merge into a dark area.
+    {
+      selector: "edge.crowded",
+      style: { width: "data(width)", "line-opacity": 0.3 },
     },
     {
       selector: "node.chosen",

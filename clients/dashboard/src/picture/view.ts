@@ -1,9 +1,11 @@
 /** Graph rendering and interaction with Cytoscape. */
 
 import cytoscape, { type Core, type ElementDefinition, type NodeSingular } from "cytoscape";
+import { bundlesOf } from "../graph/bundles.js";
 import type { Drawing } from "../graph/drawing.js";
 import { colours } from "../theme.js";
-import { degreesOf, edgeData, nodeData } from "./elements.js";
+import { degreesOf, edgeData, nodeData, opacityOf } from "./elements.js";
+import type { Encoding } from "./encoding.js";
 import { NARROW_PX, placeCaptions } from "./labelling.js";
 import type { Task } from "./layout.js";
 import { styleOf } from "./style.js";
@@ -16,6 +18,8 @@ const BUTTONS_PX = 16;
 /** A layout is enlarged by at most this factor when the canvas grows. */
 const FITTED_ZOOM_MAX = 1.3;
 const DETAILED_MAX = 400;
+/** More highlighted lines than this are drawn lighter. */
+const BOLD_LINES_MAX = 80;
 const ZOOM_STEP = 1.4;
 const SETTLED_MS = 90;
 const TURN_MS = 220;
@@ -30,6 +34,9 @@ export class View {
   readonly #worker = new Worker(new URL("./layout.js", import.meta.url), { type: "module" });
   /** What is on the canvas. */
   #drawing: Drawing = { nodes: new Map(), edges: new Map(), edition: -1 };
+  #encoding: Encoding = {};
+  /** For each edge, the id of the line that draws its bundle. */
+  #lines = new Map<string, string>();
   #task = 0;
   #showsTypes = true;
   #selected: string | undefined;
@@ -59,7 +66,7 @@ export class View {
   }
 
   /** Renders the drawing. Existing nodes keep their positions unless the edition has changed. */
-  async show(drawing: Drawing): Promise<void> {
+  async show(drawing: Drawing, encoding: Encoding): Promise<void> {
     const isOther = drawing.edition !== this.#drawing.edition;
     this.#task += 1;
     const task = this.#task;
@@ -69,6 +76,7 @@ export class View {
     const places = isOther || isMissing ? await this.#find(drawing, task, isOther) : undefined;
     if (task !== this.#task) return; // superseded by a newer drawing
     this.#drawing = drawing;
+    this.#encoding = encoding;
     this.#core.batch(() => this.#update(drawing, places));
     if (places !== undefined) this.fit(!isOther);
     this.focus(this.#selected);
@@ -212,14 +220,20 @@ export class View {
 
   #update({ nodes, edges }: Drawing, places?: Float64Array): void {
     const view = this.#core;
+    const bundles = bundlesOf(edges.values());
+    this.#lines = new Map(
+      bundles.flatMap((bundle) => bundle.map(({ cid }) => [cid, bundle[0].cid])),
+    );
     view
       .elements()
-      .filter((one) => !nodes.has(one.id()) && !edges.has(one.id()))
+      .filter(
+        (element) => !nodes.has(element.id()) && this.#lines.get(element.id()) !== element.id(),
+      )
       .remove();
     const degrees = degreesOf(edges);
     const added: ElementDefinition[] = [];
     [...nodes.values()].forEach((node, i) => {
-      const data = nodeData(node, degrees.get(node.cid) ?? 0, nodes.size);
+      const data = nodeData(node, degrees.get(node.cid) ?? 0, nodes.size, this.#encoding);
       const drawn = view.getElementById(node.cid);
       const position = { x: places?.[2 * i] ?? 0, y: places?.[2 * i + 1] ?? 0 };
       if (drawn.empty()) added.push({ group: "nodes", data, position });
@@ -228,22 +242,27 @@ export class View {
         if (places) (drawn as NodeSingular).position(position);
       }
     });
-    for (const edge of edges.values()) {
-      if (view.getElementById(edge.cid).empty())
-        added.push({ group: "edges", data: edgeData(edge) });
+    const opacity = opacityOf(bundles.length, nodes.size);
+    for (const bundle of bundles) {
+      const data = edgeData(bundle, this.#showsTypes, opacity);
+      const drawn = view.getElementById(data.id);
+      if (drawn.empty()) added.push({ group: "edges", data });
+      else if (drawn.data("name") !== data.name || drawn.data("opacity") !== opacity)
+        drawn.data(data);
     }
     view.add(added);
   }
 
   #emphasise(cid: string | undefined): void {
     const view = this.#core;
-    const chosen = view.getElementById(cid ?? "");
+    const chosen = view.getElementById(this.#lines.get(cid ?? "") ?? cid ?? "");
     view.batch(() => {
-      view.elements().removeClass("near far chosen");
+      view.elements().removeClass("near far chosen crowded");
       if (chosen.empty()) return;
       const isEdge = chosen.group() === "edges";
       const near = isEdge ? chosen.union(chosen.connectedNodes()) : chosen.closedNeighborhood();
       near.addClass("near");
+      if (near.edges().length > BOLD_LINES_MAX) near.edges().addClass("crowded");
       view.elements().difference(near).addClass("far");
       view.getElementById(this.#selected ?? "").addClass("chosen");
     });
@@ -256,6 +275,6 @@ export class View {
   }
 
   #caption(): void {
-    if (!this.#core.destroyed()) placeCaptions(this.#core, this.#showsTypes);
+    if (!this.#core.destroyed()) placeCaptions(this.#core);
   }
 }

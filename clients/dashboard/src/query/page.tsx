@@ -11,6 +11,7 @@ import { textOf } from "../graph/json.js";
 import { Selection } from "../graph/selection.js";
 import { Sidebar } from "../graph/sidebar.js";
 import { count, isTyping, number } from "../parts.js";
+import { encoding } from "../picture/encoding.js";
 import { Picture } from "../picture/picture.js";
 import { Plan } from "./plan.js";
 import { QueryBox } from "./query-box.js";
@@ -58,6 +59,7 @@ function Answer() {
         {view.value === "json" && current && <Json result={current} />}
         <Picture
           drawing={drawing}
+          encoding={encoding}
           selected={selected}
           onExpand={(cid) => void expand(cid)}
           isHidden={view.value !== "graph"}

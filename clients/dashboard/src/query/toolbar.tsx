@@ -5,6 +5,7 @@ import { drawing } from "../graph/drawing.js";
 import { Menu } from "../parts.js";
 import { CaptionMenu } from "../picture/caption-menu.js";
 import { downloadPicture } from "../picture/picture.js";
+import { StyleMenu } from "../picture/style-menu.js";
 import { csvOf } from "./csv.js";
 import { type Example, examples } from "./examples.js";
 import { forgetHistory, history } from "./history.js";
@@ -39,6 +40,7 @@ export function Toolbar() {
       </div>
       {results.value.length > 1 && <StatementChoice />}
       <div class="menus">
+        {view.value === "graph" && <StyleMenu />}
         {view.value === "graph" && <CaptionMenu />}
         <Downloads />
         <Menu title="Examples">
