@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import Literal, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
 import msgspec
 
@@ -13,8 +13,12 @@ from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.notifications import Notification
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.values import Datum
+from cluster_core.cypher.values import Datum, Element, Path
+from cluster_core.scan.previews import preview
 from cluster_core.scan.results import ServedConsistency
+
+if TYPE_CHECKING:
+    from kotoba_client.previews import Preview
 
 __all__ = [
     "Access",
@@ -172,6 +176,25 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     def session(self) -> Timestamp:
         """The timestamp that the client's next read must observe."""
         return max(self.timestamp, self.asked_session)
+
+    def __repr__(self) -> str:
+        return self._preview().line("CypherResult")
+
+    def _repr_html_(self) -> str:
+        return self._preview().html()
+
+    def _preview(self) -> Preview:
+        counters = msgspec.structs.asdict(self.effects) | {"system_updates": self.system_updates}
+        return preview(
+            self.columns, self.rows, truncated=self.truncated, counters=counters, stored=_stored
+        )
+
+
+def _stored(value: Datum) -> Datum:
+    if isinstance(value, Path):
+        hops = zip(value.relationships, value.nodes[1:], strict=True)
+        return (value.nodes[0].record, *(element.record for hop in hops for element in hop))
+    return value.record or value if isinstance(value, Element) else value
 
 
 class ResultStream(Protocol):

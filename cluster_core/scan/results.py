@@ -9,6 +9,7 @@ import msgspec
 from cluster_core.common.types import Consistency, Digest, Timestamp
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
 from cluster_core.graph.model.values import Value
+from cluster_core.scan.previews import html_of_records
 
 __all__ = [
     "BlockRow",
@@ -111,6 +112,9 @@ class SearchResult(msgspec.Struct, frozen=True, kw_only=True):
     """The timestamp that the client's next read must observe."""
     consistency: ServedConsistency
 
+    def _repr_html_(self) -> str:
+        return html_of_records(self.hits, truncated=self.truncated)
+
 
 class Statistics(msgspec.Struct, frozen=True, kw_only=True):
     partitions: int
@@ -157,6 +161,9 @@ class QueryResult(msgspec.Struct, frozen=True, kw_only=True):
         than the client's last write to another.
         """
         return max(self.timestamp, self.asked_session)
+
+    def _repr_html_(self) -> str:
+        return html_of_records(self.rows, truncated=self.truncated)
 
 
 class ResultBuilder(msgspec.Struct, kw_only=True):

@@ -12,8 +12,10 @@ from kotoba_client.extras import require
 from kotoba_client.models import Edge, Node, SearchHit, TraversedEdge, TraversedNode
 from kotoba_client.networkx_graphs import networkx_graph
 from kotoba_client.pandas_frames import pandas_frame
+from kotoba_client.paths import Path
+from kotoba_client.previews import ROWS_MAX, Chain, Element, Preview
 
-__all__ = ["Columns", "Convertible", "RowList"]
+__all__ = ["Columns", "Convertible", "RowList", "notation"]
 
 T = TypeVar("T")
 
@@ -92,6 +94,25 @@ class RowList(list[T], Convertible):
 
     def _values(self) -> Iterable[Any]:
         return self
+
+    def _repr_html_(self) -> str:
+        columns = RowList(self[:ROWS_MAX], self._row_type)._columns()
+        rows = list(zip(*columns.values(), strict=True))
+        return Preview(
+            columns=list(columns), rows=rows, row_count=len(self), notation=notation
+        ).html()
+
+
+def notation(value: Any) -> Any:
+    """Return a node, an edge or a path in the form that :class:`Preview` prints."""
+    if isinstance(value, Node):
+        return Element("({})", value.labels, value.properties)
+    if isinstance(value, Edge):
+        return Element("[{}]", [value.label], value.properties)
+    if not isinstance(value, Path):
+        return value
+    hops = zip(value.edges, value.nodes[1:], strict=True)
+    return Chain(value.nodes[0], ((edge, edge.target_cid == node.cid, node) for edge, node in hops))
 
 
 def _entity_columns(entities: Sequence[Any], default: type, extra: Columns) -> Columns:

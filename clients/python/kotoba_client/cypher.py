@@ -6,19 +6,23 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from copy import copy
 from math import isfinite, isnan
-from typing import Any, overload
+from typing import Any, Final, overload
 
 import msgspec
-from msgspec.structs import force_setattr
+from msgspec.structs import asdict, force_setattr
 
 from kotoba_client.array_values import is_float_array, to_python
-from kotoba_client.conversions import Columns, Convertible
+from kotoba_client.conversions import Columns, Convertible, notation
 from kotoba_client.errors import Truncated
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
 from kotoba_client.paths import Path
+from kotoba_client.previews import Preview
 from kotoba_client.values import value_from_json
 
 __all__ = ["Path", "Table", "parameter_to_json", "row_from_json"]
+
+_COSTS: Final = ("scanned", "elapsed_ms", "consistency")
+"""The statistics that do not count changes."""
 
 
 class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +77,22 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
         force_setattr(part, "truncated", False)
         force_setattr(part, "bound", None)
         return part
+
+    def __repr__(self) -> str:
+        return self._preview().line("Table")
+
+    def _repr_html_(self) -> str:
+        return self._preview().html()
+
+    def _preview(self) -> Preview:
+        return Preview(
+            columns=self.columns,
+            rows=self.rows,
+            row_count=len(self.rows),
+            notation=notation,
+            truncated=self.truncated,
+            counters={name: n for name, n in asdict(self.statistics).items() if name not in _COSTS},
+        )
 
     def _columns(self) -> Columns:
         rows = self._values()
