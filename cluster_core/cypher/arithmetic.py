@@ -147,7 +147,7 @@ def _temporal(calculate: Callable[..., Datum], *operands: Any) -> Datum:
 
 
 def _by_zero() -> CypherError:
-    return arithmetic_error("division by zero", "DivisionByZero")
+    return arithmetic_error("/ by zero", "DivisionByZero")
 
 
 def _no_result(symbol: str, *operands: Datum) -> Datum:
