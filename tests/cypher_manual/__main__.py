@@ -3,6 +3,8 @@
 The examples of a page run in order on one new server, as the manual's own tests run them. An
 example passes if it gives the printed rows, runs where none are printed, or fails where the manual
 says that it must. A refusal of the whole feature does not count as such a failure.
+
+The exit code is 1 if an example fails for a reason that the documentation does not list.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, ImportConfig
 from cluster_core.errors import KotobaError
 from tests.cypher_manual.answers import difference
+from tests.cypher_manual.known_failures import subject_of
 from tests.cypher_manual.pages import Example, examples_in, pages_in
 
 __all__ = ["main"]
@@ -29,6 +32,7 @@ _LEFT_OUT: Final = {
     "reads from another host": re.compile(r"FROM\s+.(https?|ftp|s3|gs|azb)://"),
     "several databases": re.compile(r"\bUSE\b|\bgraph\.\w+\(|\bDATABASES?\b"),
 }
+_UNLISTED: Final = "not a listed difference"
 _STATEMENT_END: Final = re.compile(r";[ \t]*(?://.*)?$", re.MULTILINE)
 
 
@@ -70,17 +74,21 @@ async def _run_page(name: str, examples: list[Example], counts: Counter[tuple[st
             if "test-setup" not in example.roles or failure:
                 counts[area, "failed" if failure else "passed"] += 1
             if failure:
-                print(f"{name}:{example.line}\n  {' '.join(example.text.split())[:300]}")
+                subject = subject_of(name, example.text, failure) or _UNLISTED
+                counts[subject, "reason"] += 1
+                print(f"{name}:{example.line}: {subject}\n  {' '.join(example.text.split())[:300]}")
                 print(f"  {failure[:400]}")
         await server.stop()
 
 
 def _report(counts: Counter[tuple[str, str]]) -> str:
-    areas = sorted({area for area, outcome in counts if outcome != "left out"})
+    areas = sorted({area for area, outcome in counts if outcome in ("passed", "failed")})
     rows = [(it, counts[it, "passed"] + counts[it, "failed"], counts[it, "passed"]) for it in areas]
     rows.append(("**all**", sum(it[1] for it in rows), sum(it[2] for it in rows)))
     lines = ["| area | examples | pass |", "| --- | ---: | ---: |"]
     lines += [f"| {area} | {count} | {good} |" for area, count, good in rows]
+    subjects = sorted(subject for subject, outcome in counts if outcome == "reason")
+    lines += [f"failed, {subject}: {counts[subject, 'reason']}" for subject in subjects]
     return "\n".join(lines + [f"left out, {it}: {counts[it, 'left out']}" for it in _LEFT_OUT])
 
 
@@ -97,7 +105,7 @@ def main(arguments: list[str]) -> int:
         if examples := examples_in(page.read_text()):
             asyncio.run(_run_page(name, examples, counts))
     print(_report(counts))
-    return 0
+    return 1 if counts[_UNLISTED, "reason"] else 0
 
 
 if __name__ == "__main__":

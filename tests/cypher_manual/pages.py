@@ -75,6 +75,8 @@ def _table(body: str, attributes: str) -> Iterator[list[str]]:
     width = len(_CELL.findall(" " + lines[0]))
     if width == 1 and (declared := re.search(r"cols=(\d+)\*", attributes)):
         width = int(declared[1])  # one cell a line
+    elif width == 1 and (listed := re.search(r"cols=(\d*m(?:,\d*m)+)", attributes)):
+        width = listed[1].count(",") + 1
     parts, cells = _CELL.split(" " + body), []
     for marker, cell in zip(parts[1::2], parts[2::2], strict=True):
         if (marker and marker not in "am") or _FOOTER.match(cell):
