@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 import signal
 import subprocess
 import sys
@@ -18,6 +19,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SERVER = [sys.executable, "-m", "kotoba_server"]
+CLIENT = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 START_S = 60.0
 
 
@@ -92,7 +94,11 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
         seen = _read_until(process.stdout, "Ctrl-C stops the cluster")
         load = {"statement": "LOAD CSV FROM 'file:///a.csv' AS row RETURN row"}
         loaded = httpx.post(f"http://127.0.0.1:{port}/v1/cypher", json=load, timeout=START_S)
-        assert f"curl -L http://127.0.0.1:{port}/v1/operations" in seen
+        create, match = (line for line in seen.splitlines() if " cypher " in line)
+        for suggestion in (create, match):
+            arguments = shlex.split(suggestion)[1:]
+            shown = subprocess.check_output([*CLIENT, *arguments], text=True, timeout=START_S)
+        assert "Alice" in shown
         assert f"--cluster-secret-file={tmp_path / 'cluster-secret'}" in seen
         process.send_signal(signal.SIGINT)
         try:

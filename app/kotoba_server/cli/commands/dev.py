@@ -126,24 +126,20 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
     first, second = (cluster.urls * 2)[:2]
     console.print(f"[bold]ready in {seconds:.1f} s[/bold]\n")
     console.print(table)
-    console.print(_how_to_join(cluster), markup=False, soft_wrap=True)
     console.print(
-        "\nTry, in another terminal (a write goes to any server; -L follows the redirect to the "
-        "leader):\n"
+        f"\nTry Cypher in the dashboard at {first}/, or in another terminal:\n", soft_wrap=True
     )
     for line in (
-        f"  curl -L {first}/v1/operations -H 'Content-Type: application/json' \\",
-        '    -d \'{"op": "create_node", "labels": ["Person"], "properties": {"name": "Alice"}}\'',
-        f"  curl {second}/v1/query -H 'Content-Type: application/json' \\",
-        '    -d \'{"query": {"kind": "find_nodes", "labels": ["Person"]}}\'',
-        f"  kotoba --url {first} cypher 'MATCH (p:Person) RETURN p.name'",
+        f"  kotoba --url {first} cypher \"CREATE (:Person {{name: 'Alice'}})\"",
+        f'  kotoba --url {second} cypher "MATCH (p:Person) RETURN p.name"',
         f"  kotoba --url {first} status",
     ):
         console.print(line, markup=False, soft_wrap=True)
-    console.print(f"\nThe whole API, to try in a browser: {first}/docs", soft_wrap=True)
     bolt_address = next(iter(cluster.nodes.values())).bolt_address
-    console.print(f"For the drivers of Neo4j: neo4j://{bolt_address}", soft_wrap=True)
-    console.print("Ctrl-C stops the cluster" + _what_stays(cluster))
+    console.print(f"\nFor the drivers of Neo4j: neo4j://{bolt_address}", soft_wrap=True)
+    console.print(f"The HTTP API, to try in a browser: {first}/docs", soft_wrap=True)
+    console.print(_how_to_join(cluster), markup=False, soft_wrap=True)
+    console.print("\nCtrl-C stops the cluster" + _what_stays(cluster))
 
 
 def _how_to_join(cluster: LocalCluster) -> str:
@@ -152,7 +148,7 @@ def _how_to_join(cluster: LocalCluster) -> str:
     host, _, port = last.address.rpartition(":")
     name = f"node{len(cluster.nodes) + 1}"
     return (
-        "\nOne more joins them with:\n\n"
+        "\nAnother server joins them with:\n\n"
         f"  kotoba-cluster --node-id={name} --address={host}:{int(port) + 1} "
         f"--peers={last.address} \\\n"
         f"    --cluster-secret-file={shlex.quote(str(cluster.secret_file))}"
