@@ -20,6 +20,7 @@ import typer
 
 from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
 from kotoba_server.cli.completion import prepare
+from kotoba_server.cli.output_encoding import escape_unencodable_output
 from kotoba_server.command_errors import CommandFailed, Misused
 
 __all__ = ["Used", "client", "run", "server", "used"]
@@ -63,6 +64,7 @@ def _tune_process() -> None:
 
 def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
     """Run a command line and return its exit code."""
+    escape_unencodable_output()
     prepare()
     try:
         code = app(arguments, prog_name=name, standalone_mode=False, token_normalize_func=_current)

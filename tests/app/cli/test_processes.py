@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import json
+import os
 import shlex
 import signal
 import subprocess
@@ -109,6 +111,23 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
         http.get(f"http://127.0.0.1:{port}/livez")
     assert (tmp_path / "node1").exists()
     assert loaded.json()["rows"] == [[["a", "b"]]]
+
+
+def test_output_that_an_ascii_locale_lacks_is_escaped(
+    cluster: LocalCluster, tmp_path: Path
+) -> None:
+    locale = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0", "PYTHONIOENCODING": ""}
+
+    def output(*arguments: str) -> str:
+        command = [*CLIENT, "--url", cluster.urls[0], *arguments]
+        return subprocess.check_output(
+            command, env=os.environ | locale, encoding="ascii", timeout=START_S
+        )
+
+    script = tmp_path / "script.cypher"
+    script.write_text("CREATE (n:Café {name: 'Zoë 🌊'}) RETURN n.name AS name", encoding="utf-8")
+    assert r"Zo\u00eb" in output("cypher", f"@{script}")
+    assert json.loads(output("cypher", "--json", f"@{script}"))["rows"] == [["Zoë 🌊"]]
 
 
 def _read_until(stream: Iterator[str], text: str) -> str:
