@@ -3,6 +3,7 @@
 The requests come from the tables of routes, procedures and SHOW commands, so a new one is covered
 or fails here. The other databases have MARKER in their data, schema and running statements, and one
 in its name. The user also knows their CIDs, cursors, transaction ids and idempotency keys.
+``bolt/test_isolation.py`` does the same over Bolt.
 """
 
 from __future__ import annotations
