@@ -14,16 +14,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster_core.cypher.temporal.components import UNIT_NS, Parts
+from cluster_core.cypher.temporal.components import UNIT_NS, Parts, component
 from cluster_core.graph.model.temporal import days as calendar
-from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS, offset_text
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS, Duration, offset_text
 from cluster_core.graph.model.temporal.zones import Zone, abbreviation, placed, zone_from_text
 
-__all__ = ["Fields", "Pattern", "pattern_of"]
+__all__ = ["Fields", "Pattern", "format_duration", "pattern_of", "zone_of"]
 
 _CHARACTERS_MAX: Final = 200
 _TOKEN: Final = re.compile(r"([A-Za-z])\1*|'(?:[^']|'')*'|.", re.DOTALL)
@@ -56,6 +57,13 @@ _ZONE_HOURS: Final = {
     "PST": -8,
     "PDT": -7,
 }
+_REGIONS: Final = {
+    "PST": "America/Los_Angeles",
+    "CST": "America/Chicago",
+    "JST": "Asia/Tokyo",
+    "IST": "Asia/Kolkata",
+}
+_PREFIXED_OFFSET: Final = re.compile(r"(?:GMT|UTC)([+-])(\d\d?)(:?\d\d)?", re.ASCII)
 _OFFSET: Final = r"[+-]\d\d(?::?\d\d){0,2}"
 _OFFSET_TEXT: Final = re.compile(rf"Z|(?:GMT|UTC)?{_OFFSET}|GMT|UTC", re.ASCII)
 _ZONE_TEXT: Final = re.compile(rf"(?:GMT|UTC)?{_OFFSET}|[A-Za-z][\w/+-]{{0,40}}", re.ASCII)
@@ -84,6 +92,18 @@ _OF_NANOS: Final[dict[str, Callable[[int], int]]] = {
     "A": lambda nanos: nanos // UNIT_NS["millisecond"],
     "millis": lambda nanos: nanos % SECOND_NS // UNIT_NS["millisecond"],
     **dict.fromkeys("nSf", lambda nanos: nanos % SECOND_NS),
+}
+_OF_DURATION: Final = {
+    **dict.fromkeys("yYu", "years"),
+    **dict.fromkeys("dD", "days"),
+    **dict.fromkeys("hHkK", "hours"),
+    "M": "monthsOfYear",
+    "Q": "quartersOfYear",
+    "w": "weeks",
+    "m": "minutesOfHour",
+    "s": "secondsOfMinute",
+    "n": "nanosecondsOfSecond",
+    "A": "milliseconds",
 }
 _RANGES: Final = {
     "H": (0, 24),
@@ -256,10 +276,8 @@ def _formatted(items: tuple[_Item, ...], parts: Parts) -> Iterator[str]:
         elif isinstance(item, _Field):
             yield _zone_text(item, parts) if item.letter in "VRzXxZ" else _field_text(item, parts)
         else:
-            try:
+            with suppress(_Missing):
                 yield "".join(_formatted(item, parts))
-            except _Missing:
-                continue
 
 
 def _field_text(field: _Field, parts: Parts) -> str:
@@ -335,12 +353,12 @@ class _Parser:
     def _field(self, field: _Field, is_adjacent: bool) -> None:
         letter, fields = field.letter, self.fields
         if letter in "XxZ" and not (letter == "Z" and self._is_legacy):
-            offset = _zone_of(self._take(_OFFSET_TEXT)[0])
+            offset = _fixed_zone_of(self._take(_OFFSET_TEXT)[0])
             assert isinstance(offset, int)
             fields.offset_s = offset
         elif letter in "VRzZ":
             name = self._take(_ZONE_TEXT)[0]
-            fields.zone = zone_from_text(name) if letter == "R" else _zone_of(name)
+            fields.zone = zone_from_text(name) if letter == "R" else _fixed_zone_of(name)
         elif letter == "f":
             fields.numbers["n"] = int((self._take(_FRACTION_TEXT)[1] or "").ljust(9, "0"))
         elif letter == "S":
@@ -374,7 +392,33 @@ class _Parser:
         return number
 
 
-def _zone_of(text: str) -> Zone:
-    if text in _ZONE_HOURS:
-        return _ZONE_HOURS[text] * 3600
-    return zone_from_text(text[3:] if text[:4] in ("GMT+", "GMT-", "UTC+", "UTC-") else text)
+def _fixed_zone_of(text: str) -> Zone:
+    """In a date, an abbreviation such as ``CET`` stands for one offset."""
+    return _ZONE_HOURS[text] * 3600 if text in _ZONE_HOURS else zone_of(text)
+
+
+def zone_of(text: str) -> Zone:
+    """Parse a time zone, also in Java's forms ``GMT+1`` and ``PST``."""
+    if offset := _PREFIXED_OFFSET.fullmatch(text):
+        return zone_from_text(f"{offset[1]}{offset[2]:0>2}{offset[3] or ''}")
+    return zone_from_text(_REGIONS.get(text, text))
+
+
+def format_duration(duration: Duration, pattern: str) -> str:
+    """Format as APOC does: each letter is a component, and hours and days have no upper limit."""
+    return "".join(_duration_texts(pattern_of(pattern, named=True).items, duration))
+
+
+def _duration_texts(items: tuple[_Item, ...], duration: Duration) -> Iterator[str]:
+    for item in items:
+        if isinstance(item, str):
+            yield item
+        elif not isinstance(item, _Field):
+            with suppress(_Missing):
+                yield "".join(_duration_texts(item, duration))
+        elif item.letter in "Sf":
+            yield _field_text(item, Parts(nanos=duration.nanos))
+        elif item.letter in _OF_DURATION:
+            yield f"{component(duration, _OF_DURATION[item.letter]):0{item.width}}"
+        else:
+            raise _Missing(f"a duration has nothing for the pattern letter {item.letter!r}")

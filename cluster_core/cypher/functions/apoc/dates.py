@@ -5,16 +5,41 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from cluster_core.cypher.arithmetic import integer, text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.declaration import apoc
-from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.temporal.components import Parts, parts_of
-from cluster_core.cypher.temporal.patterns import Pattern, pattern_of
+from cluster_core.cypher.functions.signatures import Function, FunctionContext
+from cluster_core.cypher.temporal.components import Parts, component, parts_of
+from cluster_core.cypher.temporal.patterns import Pattern, format_duration, pattern_of, zone_of
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.model.temporal import DateTime, zoned
+from cluster_core.graph.model.temporal import (
+    Date,
+    DateTime,
+    Duration,
+    Instant,
+    LocalTime,
+    from_text,
+    zoned,
+)
+from cluster_core.graph.model.temporal.types import offset_text, split
 
 __all__ = ["TABLE"]
 
+_MILLISECOND_NS: Final = 10**6
+_UNITS_MS: Final = {
+    **dict.fromkeys(("ms", "milli", "millis", "milliseconds"), 1),
+    **dict.fromkeys(("s", "second", "seconds"), 1_000),
+    **dict.fromkeys(("m", "minute", "minutes"), 60_000),
+    **dict.fromkeys(("h", "hour", "hours"), 3_600_000),
+    **dict.fromkeys(("d", "day", "days"), 86_400_000),
+}
+_FIELD_NAMES: Final = {
+    **dict.fromkeys(("ms", "milli", "millis"), "millisecond"),
+    **{name[0]: name for name in ("second", "minute", "hour", "day", "weekday")},
+}
+_DATE_LETTERS: Final = {"year": "y", "month": "M", "weekday": "e", "day": "d"}
+_TIME_LETTERS: Final = {"hour": "H", "minute": "m", "second": "s"}
+_DEFAULT_PATTERN: Final = "yyyy-MM-dd HH:mm:ss"
 _DATE: Final = "uuuu-MM-dd"
 _TIME: Final = "HH:mm[:ssf]"
 _OFFSET: Final = "XXXXX"
@@ -78,6 +103,98 @@ def _convert_format(text: str, current: str, wanted: str = "yyyy-MM-dd") -> str 
     return _text_of(_pattern(current).parse(text).parts(), wanted) if text else None
 
 
+def _unit_ms(unit: str | None) -> int:
+    if (size := _UNITS_MS.get((unit or "ms")[:20].lower())) is None:
+        raise ValueError("the unit must be 'ms', 's', 'm', 'h' or 'd'")
+    return size
+
+
+def _convert(time: int, unit: str | None, wanted: str | None) -> int:
+    return integer(split(time * _unit_ms(unit), _unit_ms(wanted))[0])
+
+
+def _add(time: int, unit: str | None, amount: int, amount_unit: str | None) -> int:
+    return integer(time + _convert(amount, amount_unit, unit))
+
+
+def _at(time: int, unit: str | None, timezone: str | None) -> DateTime:
+    return zoned(time * _unit_ms(unit) * _MILLISECOND_NS, zone_of(timezone or "UTC"))
+
+
+def _format_time(
+    time: int, unit: str | None = None, pattern: str | None = None, timezone: str | None = None
+) -> str:
+    compiled = pattern_of(pattern or _DEFAULT_PATTERN, legacy=True)
+    return compiled.format(parts_of(_at(time, unit, timezone)))
+
+
+def _parsed_ns(context: FunctionContext, text: str, pattern: str | None, zone: str | None) -> int:
+    """A year of two digits lies in the 80 years before this one, or the 20 from it."""
+    first_year = int(component(_at(context.now_ms, "ms", None), "year")) - 80
+    fields = pattern_of(pattern or _DEFAULT_PATTERN, legacy=True).parse(text, first_year)
+    return fields.lenient_epoch_ns(zone_of(zone or "UTC"))
+
+
+def _parse_time(
+    context: FunctionContext,
+    text: str,
+    unit: str | None = None,
+    pattern: str | None = None,
+    timezone: str | None = None,
+) -> int | None:
+    if not text.strip():
+        return None
+    return _convert(_parsed_ns(context, text, pattern, timezone) // _MILLISECOND_NS, "ms", unit)
+
+
+def _to_zoned(
+    context: FunctionContext, text: str, pattern: str | None = None, timezone: str = "UTC"
+) -> DateTime:
+    return zoned(_parsed_ns(context, text, pattern, timezone), zone_of(timezone))
+
+
+def _from_iso(text: str) -> int:
+    return integer(int(component(from_text("datetime", text), "epochMillis")))
+
+
+def _field(time: int, unit: str = "d", timezone: str = "UTC") -> Datum:
+    word = unit[:20].lower()
+    name = _FIELD_NAMES.get(word) or word.removesuffix("s")
+    if name not in ("millisecond", "second", "minute", "hour", "day", "weekday", "month", "year"):
+        raise ValueError("the unit must be 'ms', 's', 'm', 'h', 'd', 'w', 'month' or 'year'")
+    return component(_at(time, "ms", timezone), name)
+
+
+def _fields(text: str | None, pattern: str | None = None) -> dict[str, Datum]:
+    if text is None:
+        return {}
+    fields = pattern_of(pattern or _DEFAULT_PATTERN).parse(text)
+    days, nanos, zone, _ = fields.parts()
+    numbers = {**fields.numbers, "y": fields.numbers.get("y", fields.numbers.get("u"))}
+    found: dict[str, Datum] = {}
+    for value, letters in (
+        (None if days is None else Date(days), _DATE_LETTERS),
+        (None if nanos is None else LocalTime(nanos), _TIME_LETTERS),
+    ):
+        for name, letter in letters.items():
+            found[f"{name}s"] = numbers.get(letter) if value is None else component(value, name)
+    found["zoneid"] = offset_text(zone) if isinstance(zone, int) and zone else zone or "UTC"
+    return {name: value for name, value in found.items() if value is not None}
+
+
+def _format_duration(duration: Duration, name_or_pattern: str) -> str:
+    named = _NAMED.get(name_or_pattern[:50].lower())
+    return format_duration(duration, name_or_pattern if named is None else named)
+
+
+def _format_temporal(value: Datum, name_or_pattern: str = "yyyy-MM-dd") -> str:
+    if type(value) is Duration:
+        return _format_duration(value, name_or_pattern)
+    if isinstance(value, Instant):
+        return _text_of(parts_of(value), name_or_pattern)
+    return text_of(value)
+
+
 def _declared(
     signature: str, body: Callable[..., Datum], description: str, **flags: bool
 ) -> Function:
@@ -92,7 +209,69 @@ def _declared(
     return apoc(signature, checked, description, **flags)
 
 
+_IN_PATTERN: Final = "unit STRING|NULL?, format STRING|NULL?, timezone STRING|NULL?"
+
 TABLE: Final = (
+    _declared(
+        "date.currentTimestamp() INTEGER",
+        lambda context: context.now_ms,
+        "Returns the statement's time in milliseconds since 1970.",
+        needs_context=True,
+    ),
+    _declared("date.systemTimezone() STRING", lambda: "UTC", "Returns the default time zone."),
+    _declared(
+        f"date.format(time INTEGER, {_IN_PATTERN}) STRING", _format_time, "Formats a timestamp."
+    ),
+    _declared(
+        f"date.parse(time STRING, {_IN_PATTERN}) INTEGER",
+        _parse_time,
+        "Parses a date as a timestamp.",
+        needs_context=True,
+    ),
+    _declared(
+        "date.toISO8601(time INTEGER, unit STRING|NULL?) STRING",
+        lambda time, unit=None: _format_time(time, unit, "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"),
+        "Formats a timestamp in ISO 8601.",
+    ),
+    _declared(
+        "date.fromISO8601(time STRING) INTEGER", _from_iso, "Parses ISO 8601 as milliseconds."
+    ),
+    _declared(
+        "date.convert(time INTEGER, unit STRING|NULL, toUnit STRING|NULL) INTEGER",
+        _convert,
+        "Converts a timestamp to another unit.",
+    ),
+    _declared(
+        "date.add(time INTEGER, unit STRING|NULL, addValue INTEGER, addUnit STRING|NULL) INTEGER",
+        _add,
+        "Adds an amount of time to a timestamp.",
+    ),
+    _declared(
+        "date.field(time INTEGER, unit STRING?, timezone STRING?) INTEGER",
+        _field,
+        "Returns one field of a timestamp in milliseconds.",
+    ),
+    _declared(
+        "date.fields(date STRING|NULL, pattern STRING|NULL?) MAP",
+        _fields,
+        "Parses a date into its fields.",
+    ),
+    _declared(
+        "temporal.format(temporal TEMPORAL|STRING|NUMBER|BOOLEAN, format STRING?) STRING",
+        _format_temporal,
+        "Formats a temporal value.",
+    ),
+    _declared(
+        "temporal.formatDuration(input DURATION, format STRING) STRING",
+        _format_duration,
+        "Formats a duration.",
+    ),
+    _declared(
+        "temporal.toZonedTemporal(time STRING, format STRING|NULL?, timezone STRING?) DATETIME",
+        _to_zoned,
+        "Parses a date in a time zone.",
+        needs_context=True,
+    ),
     _declared(
         "date.convertFormat(temporal STRING, currentFormat STRING, convertTo STRING?) STRING",
         _convert_format,
