@@ -9,9 +9,10 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any, BinaryIO, Final
 
+from cluster_core.common.spreadsheets import is_formula
 from kotoba_client.values import value_from_json
 from kotoba_server.cli.bulk_io.model.columns import PANDAS_INDEX
-from kotoba_server.cli.exports.delimited import is_formula, line_of
+from kotoba_server.cli.exports.delimited import line_of
 from kotoba_server.cli.exports.properties import JSON, json_header, json_text, kind_of, plain_text
 from kotoba_server.command_errors import CommandFailed
 
