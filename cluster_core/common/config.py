@@ -450,7 +450,7 @@ class BackupConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImportConfig:
-    """The sources that ``LOAD CSV`` may read on this server. By default there are none."""
+    """The files that statements may read and write on this server. By default there are none."""
 
     folder: str | None = _setting(None, Subject.LOAD_CSV, name="import_dir")
     """Folder from which LOAD CSV reads file:/// URLs. Every writer can read all files in it.
@@ -464,6 +464,9 @@ class ImportConfig:
     strict_quotes: bool = _setting(False, Subject.LOAD_CSV, name="import_strict_quotes")
     """LOAD CSV reads a backslash inside quotes literally, as in RFC 4180. By default it escapes a
     quote or a backslash, as in Neo4j."""
+    export_folder: str | None = _setting(None, Subject.LOAD_CSV, name="export_dir")
+    """Folder into which apoc.export writes files. Every writer can create and replace all files in
+    it. Default: none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-__all__ = ["BadRecord", "Unreadable"]
+__all__ = ["BadRecord", "Unreadable", "Unwritable"]
 
 
 class Unreadable(Exception):
     """A file cannot be opened, or cannot be read any further."""
+
+
+class Unwritable(Exception):
+    """An export file cannot be created or written."""
 
 
 class BadRecord(Exception):

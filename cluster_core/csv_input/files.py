@@ -8,28 +8,40 @@ from __future__ import annotations
 
 import asyncio
 import io
+import json
 import os
-from collections.abc import AsyncGenerator
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
 from itertools import chain, repeat
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.ports import HttpGet
 from cluster_core.csv_input.downloads import Download
-from cluster_core.csv_input.errors import BadRecord, Unreadable
+from cluster_core.csv_input.errors import BadRecord, Unreadable, Unwritable
+from cluster_core.csv_input.export_files import ExportFile
 from cluster_core.csv_input.lines import Lines
 from cluster_core.csv_input.locations import LocalFile, locate, name_of, open_local
 from cluster_core.csv_input.records import CypherRecords
-from cluster_core.csv_input.unpacking import BUFFER_BYTES, Stream, unpacked
+from cluster_core.csv_input.unpacking import (
+    BUFFER_BYTES,
+    MAGIC_BYTES,
+    READ_ERRORS,
+    Stream,
+    unpacked,
+)
 from cluster_core.errors import Overloaded
 
 __all__ = ["CsvChunk", "CsvFiles", "CsvFormat"]
 
 CsvRow: TypeAlias = list[str | None] | dict[str, str | None]
+T = TypeVar("T")
 
 OPEN_FILES_MAX: Final = 64
-"""Files that the statements of one server read at a time."""
+"""Files that the statements of one server read or write at a time."""
 RECORD_BYTES_MAX: Final = 2 << 20
 """Twice the largest entity. The parser holds the interpreter's lock for a whole line."""
 FIELDS_MAX: Final = 20_000
@@ -38,6 +50,7 @@ _CHUNK_ROWS: Final = 1_000
 _CHUNK_BYTES: Final = 256 << 10
 """A chunk ends at this estimated size in memory, after a few milliseconds of parsing."""
 _FIELD_BYTES: Final = 48
+_TEXT_CHARACTERS: Final = 32 << 10
 
 
 class CsvFormat(NamedTuple):
@@ -64,27 +77,64 @@ class CsvFiles:
         self._get = get
         self._open = 0
 
-    async def read(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+    def read(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
         """Yield the rows of a file. The caller must close this.
 
         Raises Overloaded, or Unreadable after all rows that precede the fault.
         """
+        escapes = not self._config.strict_quotes
+        return self._chunks(url, lambda source: _ChunkReader(source, name_of(url), format, escapes))
+
+    def read_text(self, url: str) -> AsyncGenerator[str, None]:
+        """Like :meth:`read`, for text in one of the encodings of JSON."""
+        return self._chunks(url, lambda source: _TextReader(source, name_of(url)))
+
+    async def write(self, name: str, chunks: AsyncIterable[str], nonce: str) -> None:
+        """Create or replace an export file. Raises Overloaded or Unwritable."""
+        file = ExportFile(self._config.export_folder, name, nonce)
+        with self._thread() as thread:
+
+            async def in_thread(step: Callable[[], None]) -> None:
+                try:
+                    await asyncio.wrap_future(thread.submit(step))
+                except (OSError, UnicodeError) as error:
+                    raise Unwritable(str(getattr(error, "strerror", error))) from None
+
+            try:
+                await in_thread(file.open)
+                async for chunk in chunks:
+                    await in_thread(partial(file.write, chunk))
+                await in_thread(file.publish)
+            finally:
+                thread.submit(file.close)
+
+    async def _chunks(
+        self, url: str, reader_of: Callable[[LocalFile | Download], _Reader[T]]
+    ) -> AsyncGenerator[T, None]:
+        with self._thread() as thread:
+            reader = reader_of(source := self._source(url))
+            try:
+                while not reader.has_ended:
+                    yield await asyncio.get_running_loop().run_in_executor(
+                        thread, reader.next_chunk
+                    )
+                if reader.failure is not None:
+                    raise Unreadable(reader.failure)
+            finally:
+                if isinstance(source, Download):
+                    source.stop()
+                thread.submit(reader.close)
+
+    @contextmanager
+    def _thread(self) -> Iterator[ThreadPoolExecutor]:
         if self._open >= OPEN_FILES_MAX:
             raise Overloaded(f"LOAD CSV is reading {OPEN_FILES_MAX} files on this server")
-        source, name = self._source(url), name_of(url)
-        reader = _ChunkReader(source, name, format, not self._config.strict_quotes)
-        loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1, "load-csv")
+        thread = ThreadPoolExecutor(1, "load-csv")
         self._open += 1
         try:
-            while not reader.has_ended:
-                yield await loop.run_in_executor(thread, reader.next_chunk)
-            if reader.failure is not None:
-                raise Unreadable(reader.failure)
+            yield thread
         finally:
             self._open -= 1
-            if isinstance(source, Download):
-                source.stop()
-            thread.submit(reader.close)
             thread.shutdown(wait=False)
 
     def _source(self, url: str) -> LocalFile | Download:
@@ -96,20 +146,65 @@ class CsvFiles:
         return Download(file, self._config, self._get)
 
 
-class _ChunkReader:
+class _Reader(ABC, Generic[T]):
     """The blocking side of one open file. All its methods run in the file's thread."""
 
-    def __init__(
-        self, source: LocalFile | Download, name: str, format: CsvFormat, backslash_escapes: bool
-    ) -> None:
+    def __init__(self, source: LocalFile | Download, name: str) -> None:
         self.has_ended = False
         self.failure: str | None = None
         self._source = source
         self._path = name
-        self._format = format
-        self._backslash_escapes = backslash_escapes
         self._file: Stream | None = None
         self._stamp = (0, 0)
+
+    @abstractmethod
+    def next_chunk(self) -> T: ...
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+
+    def _content(self) -> Stream:
+        stream: Stream
+        if isinstance(self._source, LocalFile):
+            file, self._path = open_local(self._source)
+            stream = self._file = io.BufferedReader(file, BUFFER_BYTES)
+            self._stamp = _stamp_of(stream)
+        else:
+            stream = io.BufferedReader(self._source, BUFFER_BYTES)
+        return unpacked(stream, refuse_bombs=True)
+
+    def _end(self) -> None:
+        if self._file is not None and _stamp_of(self._file) != self._stamp:
+            raise Unreadable("the file changed while it was read")
+        self.has_ended = True
+
+
+class _TextReader(_Reader[str]):
+    _text: io.TextIOWrapper | None = None
+
+    def next_chunk(self) -> str:
+        try:
+            if self._text is None:
+                content = self._content()
+                encoding = json.detect_encoding(content.peek(MAGIC_BYTES))
+                self._text = io.TextIOWrapper(content, encoding, newline="")
+            if not (chunk := self._text.read(_TEXT_CHARACTERS)):
+                self._end()
+        except UnicodeError:
+            self.has_ended, self.failure, chunk = True, "it is not UTF-8: save it as that", ""
+        except (Unreadable, *READ_ERRORS) as error:
+            self.has_ended, self.failure, chunk = True, str(error), ""
+        return chunk
+
+
+class _ChunkReader(_Reader[CsvChunk]):
+    def __init__(
+        self, source: LocalFile | Download, name: str, format: CsvFormat, backslash_escapes: bool
+    ) -> None:
+        super().__init__(source, name)
+        self._format = format
+        self._backslash_escapes = backslash_escapes
         self._opened: tuple[Lines, CypherRecords] | None = None
         self._headers: list[str | None] | None = None
         self._number = 0
@@ -127,20 +222,8 @@ class _ChunkReader:
             self.has_ended, self.failure = True, str(error)
         return CsvChunk(self._path, self._number - len(rows) + 1, rows, size)
 
-    def close(self) -> None:
-        if self._file is not None:
-            self._file.close()
-
     def _open(self) -> tuple[Lines, CypherRecords]:
-        stream: Stream
-        if isinstance(self._source, LocalFile):
-            file, self._path = open_local(self._source)
-            stream = self._file = io.BufferedReader(file, BUFFER_BYTES)
-            self._stamp = _stamp_of(stream)
-        else:
-            stream = io.BufferedReader(self._source, BUFFER_BYTES)
-        content = unpacked(stream, refuse_bombs=True)
-        lines, delimiter = Lines(content, RECORD_BYTES_MAX), self._format.delimiter
+        lines, delimiter = Lines(self._content(), RECORD_BYTES_MAX), self._format.delimiter
         return lines, CypherRecords(lines, delimiter, backslash_escapes=self._backslash_escapes)
 
     def _add_record(self, records: CypherRecords, rows: list[CsvRow]) -> int:
@@ -164,11 +247,6 @@ class _ChunkReader:
             pairs = zip(self._headers, chain(fields, repeat(None)), strict=False)
             rows.append({name: value for name, value in pairs if name})
         return len(self._headers or fields)
-
-    def _end(self) -> None:
-        if self._file is not None and _stamp_of(self._file) != self._stamp:
-            raise Unreadable("the file changed while it was read")
-        self.has_ended = True
 
 
 def _stamp_of(file: Stream) -> tuple[int, int]:

@@ -24,6 +24,7 @@ __all__ = [
     "RemoteFile",
     "locate",
     "name_of",
+    "open_below",
     "open_local",
     "redirected",
 ]
@@ -144,7 +145,7 @@ def open_local(file: LocalFile) -> tuple[io.FileIO, str]:
         path = Path(os.path.realpath(folder / file.path))
         if not path.is_relative_to(folder):
             raise Unreadable(_OUTSIDE)
-        descriptor = _open_below(folder, path.relative_to(folder).parts)
+        descriptor = open_below(folder, path.relative_to(folder).parts)
     except FileNotFoundError:
         raise Unreadable(f"there is no such file in the import folder {folder}") from None
     except (OSError, UnicodeError) as error:
@@ -155,7 +156,7 @@ def open_local(file: LocalFile) -> tuple[io.FileIO, str]:
     return io.FileIO(descriptor), str(path)
 
 
-def _open_below(folder: Path, names: tuple[str, ...]) -> int:
+def open_below(folder: Path, names: tuple[str, ...]) -> int:
     """Follow no link, since one may have appeared after the check, and wait for no pipe."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     for name in names:

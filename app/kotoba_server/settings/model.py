@@ -194,7 +194,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
     _check_primary = field_validator("primary_addresses")(check_urls)
     _check_zone = field_validator("zone")(check_zone)
     _check_targets = field_validator("backup_targets")(check_backup_targets)
-    _check_import_dir = field_validator("import_dir", mode="before")(check_import_dir)
+    _check_import_dir = field_validator("import_dir", "export_dir", mode="before")(check_import_dir)
     _check_import_hosts = field_validator("import_hosts")(check_import_hosts)
     _check_mirrors = field_validator("import_mirrors")(check_urls)
 

@@ -132,6 +132,7 @@ def test_a_core_setting_reaches_its_configuration_field(setting) -> None:
         "import_hosts": ("files.example.com", "[::1]:8000"),
         "import_mirrors": ("https://example.com/data",),
         "import_strict_quotes": True,
+        "export_dir": "/export",
     }
     needed = {"import_dir": "/import"} if setting.name == "import_mirrors" else {}
     value = others.get(setting.name) or NodeSettings.model_fields[setting.name].default - 1
