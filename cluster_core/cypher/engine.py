@@ -77,10 +77,9 @@ async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> P
     return program
 
 
-async def _prepare_dynamic(text: str, limits: LimitConfig) -> Program:
-    """Prepare a statement for a procedure. Its parameters may be elements, so it is not cached."""
-    _require_short(text, limits)
-    program = await _in_thread_if_long(len(text), partial(_program, text, limits))
+async def _prepare_dynamic(text: str, limits: LimitConfig, database: str) -> Program:
+    """Prepare a statement for a procedure. Its parameters may be elements, so it is kept apart."""
+    program = await prepare(text, limits, f"{database}\0dynamic")
     if isinstance(program, _QueryProgram):
         program.allow_element_parameters()
     return program
@@ -275,6 +274,8 @@ class _QueryProgram:
         self, store: Store, stats: GraphStatistics | None, plan: Plan
     ) -> float | None:
         """Return the cost that the cache would save, or None if it should not be tried."""
+        if isinstance(store, CachedStore):  # dynamic Cypher shares the view of its caller
+            return None
         if not self._query.writes:
             return plan.cost if store.wants_columns(plan.cost) else None
         if stats is None and plan.cost > 0 and store.wants_cached_prefix(math.inf):

@@ -15,11 +15,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import Ceiling, MemoryBudget, Reservation
+from cluster_core.errors import TooLarge
 
 __all__ = ["CLAIM_BYTES", "FairScheduler", "ResourceGovernor"]
 
@@ -31,6 +32,8 @@ REST_SHARE: Final = 0.5
 """Idle time as a share of the preceding work. A write needs a dozen iterations, not just one."""
 CLAIM_BYTES: Final = 256 << 10
 """Memory is claimed in steps of this size. The first step needs no claim."""
+NESTING_MAX: Final = 8
+"""Each level of dynamic Cypher adds its operators to the depth of the interpreter's stack."""
 LARGEST_AT_ONCE: Final = 4
 """The memory of all large statements, as a multiple of the limit for one statement."""
 
@@ -81,6 +84,17 @@ class ResourceGovernor:
 
     memory: MemoryBudget = field(default_factory=MemoryBudget)
     scheduler: FairScheduler = field(default_factory=FairScheduler)
+    depth: int = 0
+    """The number of statements that are waiting for this one, which is their dynamic Cypher."""
+    outer_bytes: int = 0
+    """The memory of those statements, which counts against the limit of this one."""
+
+    def nested(self, held_bytes: int) -> ResourceGovernor:
+        """Return the governor of an inner statement. Raises TooLarge."""
+        if self.depth == NESTING_MAX:
+            detail = f"dynamic Cypher may be nested at most {NESTING_MAX} deep"
+            raise TooLarge(detail, limit=NESTING_MAX)
+        return replace(self, depth=self.depth + 1, outer_bytes=self.outer_bytes + held_bytes)
 
     def reserve(self, limits: LimitConfig) -> Reservation:
         """Return an empty reservation for one statement."""

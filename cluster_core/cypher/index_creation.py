@@ -9,7 +9,7 @@ from cluster_core.cypher.store import Index, Store
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.indexes.kinds import kind_named
 
-__all__ = ["checked_name", "create_index"]
+__all__ = ["checked_name", "create_index", "declare"]
 
 
 def checked_name(name: Datum) -> str:
@@ -33,11 +33,16 @@ async def create_index(command: CreateIndex, name: str, options: Datum, store: S
         property_type=command.property_type,
         search=search,
     )
+    await declare(wanted, store, if_not_exists=command.if_not_exists)
+
+
+async def declare(wanted: Index, store: Store, *, if_not_exists: bool = False) -> None:
+    """Create ``wanted``. Raises SchemaError if an existing index or constraint conflicts."""
     existing = await store.create_index(wanted)
     if existing is None:
         return
     is_acceptable = _is_acceptable(wanted, existing)
-    if not (is_acceptable and command.if_not_exists):
+    if not (is_acceptable and if_not_exists):
         fault, message = _conflict(wanted, existing)
         raise SchemaError(fault, message + " Add IF NOT EXISTS to accept it." * is_acceptable)
 

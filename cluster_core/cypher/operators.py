@@ -23,7 +23,6 @@ from cluster_core.cypher.temporal.components import component
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of, lacks_properties
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
-from cluster_core.graph.model.values import Value, problem_of
 
 __all__ = [
     "add",
@@ -40,7 +39,6 @@ __all__ = [
     "property_of",
     "slice_of",
     "starts_with",
-    "stored",
     "subtract",
     "truth",
 ]
@@ -122,14 +120,3 @@ def slice_of(value: Datum, begin: Datum, end: Datum) -> Datum:
         if type(begin) is not int or type(end) is not int:
             raise type_error("the bounds of a slice must be integers")
     return value[begin:end]
-
-
-def stored(value: Datum) -> Value:
-    """Return ``value`` if a property can store it; otherwise raise a type error."""
-    if problem_of(value) is None:
-        return value  # type: ignore[no-any-return]
-    items = value if type(value) is list else [value]
-    unfit = next(item for item in items if type(item) is list or problem_of(item))
-    what = str(unfit) if type(unfit) is float else str(kind_of(unfit))
-    message = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
-    raise type_error(message, "InvalidPropertyType")

@@ -6,11 +6,12 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from math import isfinite
 from typing import Final
 
-from cluster_core.cypher.values import Datum
+from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.graph.model.ordering import order_key
-from cluster_core.graph.model.values import INT_MAX, INT_MIN, Value
+from cluster_core.graph.model.values import INT_MAX, INT_MIN, Value, problem_of
 
-__all__ = ["are_short", "key_bytes", "lookup_key", "values_key"]
+__all__ = ["are_short", "key_bytes", "lookup_key", "stored", "values_key"]
 
 _SHORT_CHARACTERS: Final = 200
 _NUMBER_BYTES: Final = 8
@@ -53,3 +54,14 @@ def values_key(properties: Mapping[str, Value], names: Sequence[str]) -> Hashabl
 def key_bytes(key: Hashable) -> int:
     """Return the approximate size of a :func:`lookup_key`."""
     return len(key) if type(key) is str or type(key) is bytes else _NUMBER_BYTES
+
+
+def stored(value: Datum) -> Value:
+    """Return ``value`` if a property can store it; otherwise raise a type error."""
+    if problem_of(value) is None:
+        return value  # type: ignore[no-any-return]
+    items = value if type(value) is list else [value]
+    unfit = next(item for item in items if type(item) is list or problem_of(item))
+    what = str(unfit) if type(unfit) is float else str(kind_of(unfit))
+    message = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
+    raise type_error(message, "InvalidPropertyType")

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import (
     AsyncGenerator,
+    AsyncIterable,
     Awaitable,
     Callable,
     Collection,
@@ -207,6 +208,14 @@ class Store(Protocol):
 
     def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
         """Yield the rows of a file for ``LOAD CSV``. Raises Unreadable and Overloaded."""
+        ...
+
+    def read_text(self, url: str) -> AsyncGenerator[str, None]:
+        """Like :meth:`read_csv`, for chunks of the file's text."""
+        ...
+
+    async def write_file(self, name: str, chunks: AsyncIterable[str]) -> None:
+        """Create or replace a file in the export folder. Raises Unwritable and Overloaded."""
         ...
 
     # The column cache. ``cost`` is the estimated time without it, in microseconds.

@@ -41,6 +41,7 @@ def bind_call(
     scope.info.privileges = procedure.privileges.union(scope.info.privileges or ())
     scope.info.graphs += procedure.scans_graph
     scope.info.has_guards |= procedure.is_guard
+    scope.info.reads_files |= procedure.reads_files
     scope.info.writes += procedure.writes
     scope.info.writes_in_transactions += procedure.in_transactions
     return bound_tree.CallProcedure(procedure, arguments, yields, where, call.optional)

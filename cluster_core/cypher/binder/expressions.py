@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import check_operands, item_kind, require
@@ -15,7 +16,7 @@ from cluster_core.cypher.parser.clauses import Subquery
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot, Variable
 from cluster_core.cypher.parser.token_stream import NESTING_MAX, too_deep
 from cluster_core.cypher.parser.unsupported import advice_on
-from cluster_core.cypher.procedures import PROCEDURES
+from cluster_core.cypher.procedures import GRAPH_FUNCTIONS, PROCEDURES, Procedure
 from cluster_core.cypher.values import Kind
 
 __all__ = [
@@ -83,6 +84,8 @@ def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expressio
 def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if call.name in AGGREGATES:
         return _aggregate(call, scope, lift)
+    if call.name in GRAPH_FUNCTIONS and not call.distinct:
+        return _as_subquery(call, GRAPH_FUNCTIONS[call.name], scope, lift)
     function = FUNCTIONS.get(call.name)
     if function is None:
         hint = advice_on(call.name) or suggestion(call.name, [*FUNCTIONS, *AGGREGATES])
@@ -101,6 +104,19 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     return _with_arguments(call, function, scope, lift)
 
 
+def _as_subquery(call: Call, procedure: Procedure, scope: Scope, lift: Lift | None) -> Expression:
+    """Bind a function that waits for the store as a subquery that calls its procedure."""
+    info, signature = scope.info, procedure.as_function
+    arguments = _with_arguments(call, signature, scope, lift).arguments
+    info.graphs += 1
+    info.has_guards |= procedure.is_guard
+    slot = info.slot(signature.gives)
+    clause = bound_tree.CallProcedure(procedure, arguments, [(slot, 0)], None, False)
+    query = bound_tree.Query([[clause]], False, {"value": slot}, False)
+    imports: list[Expression] = list(map(Slot, sorted(set().union(*map(slots_of, arguments)))))
+    return bound_tree.Nested("FIRST", query, imports, start=call.start, end=call.end)
+
+
 def _aggregate(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if lift is None:
         message = f"{call.name}() is not allowed here: compute it in a preceding WITH"
@@ -108,7 +124,8 @@ def _aggregate(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if call.name == "count" and not call.arguments and not call.distinct:
         return lift(call)
     bound = _with_arguments(call, AGGREGATES[call.name], scope, _refuse_inner)
-    if is_random(bound):
+    built_in = (it for it in bound.walk() if isinstance(it, Call) and "." not in it.name)
+    if any(it.name in FUNCTIONS and FUNCTIONS[it.name].random for it in built_in):  # as in Neo4j
         message = "an aggregate's argument cannot be random: compute it in a preceding WITH"
         raise syntax_error("NonConstantExpression", message, call.start)
     return lift(bound)

@@ -38,7 +38,7 @@ _ALGORITHMS: Final = {
 }
 _NAMES: Final = {
     "apoc.periodic.": "use apoc.periodic.iterate(), or CALL { … } IN TRANSACTIONS",
-    "apoc.load.": "use LOAD CSV or `kotoba import`",
+    "apoc.load.": "use apoc.load.json(), LOAD CSV or `kotoba import`",
     "apoc.": "only a part of APOC is available; SHOW FUNCTIONS and SHOW PROCEDURES list it",
     "gds.similarity.": "use vector.similarity.cosine() or vector.similarity.euclidean()",
     **{

@@ -10,10 +10,16 @@ from typing import Final
 
 from cluster_core.cypher.procedures import administration, indexes, listings
 from cluster_core.cypher.procedures.indexes import name_of
-from cluster_core.cypher.procedures.registry import PROCEDURES, register, unregister
+from cluster_core.cypher.procedures.registry import (
+    GRAPH_FUNCTIONS,
+    PROCEDURES,
+    register,
+    unregister,
+)
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Procedure, Records
 
 __all__ = [
+    "GRAPH_FUNCTIONS",
     "PROCEDURES",
     "SHOWN",
     "Invocation",

@@ -9,9 +9,8 @@ from typing import Final
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import to_boolean
-from cluster_core.cypher.operators import stored
 from cluster_core.cypher.procedures.signatures import Invocation
-from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.property_values import are_short, stored
 from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.store import Of
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of

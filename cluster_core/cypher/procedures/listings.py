@@ -9,7 +9,7 @@ from cluster_core.common.deployment import Setting
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate, Signature
 from cluster_core.cypher.functions.descriptions import described
 from cluster_core.cypher.procedures.arguments import strings
-from cluster_core.cypher.procedures.registry import PROCEDURES
+from cluster_core.cypher.procedures.registry import GRAPH_FUNCTIONS, PROCEDURES
 from cluster_core.cypher.procedures.signatures import (
     Procedure,
     Records,
@@ -127,7 +127,8 @@ def _is_built_in(function: Signature) -> bool:
 
 
 async def _functions(store: Store, is_built_in: bool | None) -> Records:
-    functions = (it for _, it in sorted((FUNCTIONS | AGGREGATES).items()))
+    waiting = {name: procedure.as_function for name, procedure in GRAPH_FUNCTIONS.items()}
+    functions = (it for _, it in sorted((FUNCTIONS | AGGREGATES | waiting).items()))
     roles = [role for role, held in (await _executors(store)).items() if "access" in held]
     return (_function(it, roles) for it in functions if is_built_in in (None, _is_built_in(it)))
 

@@ -6,22 +6,40 @@ from typing import Final
 
 from cluster_core.cypher.procedures import administration, database, indexes, schema, search
 from cluster_core.cypher.procedures.algo import procedures as algo
-from cluster_core.cypher.procedures.apoc import create, merge, meta, paths, periodic, refactor
+from cluster_core.cypher.procedures.apoc import (
+    atomic,
+    create,
+    dynamic,
+    export,
+    load,
+    merge,
+    meta,
+    paths,
+    periodic,
+    refactor,
+    rewire,
+    type_properties,
+)
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
 from cluster_core.cypher.procedures.apoc import util as apoc_util
 from cluster_core.cypher.procedures.signatures import Procedure
 
-__all__ = ["PROCEDURES", "register", "unregister"]
+__all__ = ["GRAPH_FUNCTIONS", "PROCEDURES", "register", "unregister"]
 
 PROCEDURES: Final[dict[str, Procedure]] = {
     procedure.name: procedure
     for subject in (
         *(administration, database, indexes, schema, search),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
+        *(atomic, dynamic, export, load, rewire, type_properties),
         algo,
     )
     for procedure in subject.TABLE
 }
+GRAPH_FUNCTIONS: Final[dict[str, Procedure]] = {
+    function.name.lower(): function for function in (*apoc_schema.FUNCTIONS, *dynamic.FUNCTIONS)
+}
+"""Functions that read the graph or the schema. They have to wait, so they run as procedures."""
 
 
 def register(procedure: Procedure) -> None:

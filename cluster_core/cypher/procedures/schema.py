@@ -16,7 +16,7 @@ from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import KINDS, Datum, Kind, Node, Relationship
 from cluster_core.graph.model.entities import Edge, Vertex
 
-__all__ = ["GRAPH", "TABLE", "virtual_graph"]
+__all__ = ["GRAPH", "TABLE", "stored_type", "virtual_graph"]
 
 GRAPH: Final = {"nodes": Kind.LIST, "relationships": Kind.LIST}
 _STORED_TYPES: Final = {"INTEGER": "Long", "FLOAT": "Double", "BYTES": "ByteArray"}
@@ -68,10 +68,10 @@ async def _visualization(call: Invocation) -> Records:
     )
 
 
-def _stored_type(value: Datum) -> str:
+def stored_type(value: Datum) -> str:
     """Return Neo4j's name for the type of a property: ``Long``, ``StringArray``."""
     if type(value) is list:
-        return f"{_stored_type(next((it for it in value if it is not None), ''))}Array"
+        return f"{stored_type(next((it for it in value if it is not None), ''))}Array"
     name = str(KINDS[type(value)].name)
     return _STORED_TYPES.get(name) or name.title().replace("_", "").replace("etime", "eTime")
 
@@ -92,7 +92,7 @@ async def _properties(call: Invocation, of: Of) -> Pages:
                 call.keep(ELEMENT_BYTES * (len(properties.keys() - known) + (names not in totals)))
                 totals[names] += 1
                 for key, value in properties.items():
-                    (known.get(key) or known.setdefault(key, Counter()))[_stored_type(value)] += 1
+                    (known.get(key) or known.setdefault(key, Counter()))[stored_type(value)] += 1
                 await call.spend(3 + 2 * len(properties))
     for names, known in sorted(found.items()):
         head: list[Datum] = ["".join(f":`{name}`" for name in names)]

@@ -10,7 +10,8 @@ from typing import Any, Protocol, TypeAlias
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.cypher.functions import FunctionContext
+from cluster_core.cypher.functions import FunctionContext, Signature
+from cluster_core.cypher.functions.signatures import Meter
 from cluster_core.cypher.requirements import ADMIN
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
@@ -59,6 +60,11 @@ class Invocation(Protocol):
 
     @property
     def functions(self) -> FunctionContext: ...
+
+    @property
+    def meter(self) -> Meter:
+        """Counts work that cannot yield to the event loop, and bounds it."""
+        ...
 
     @property
     def yielded(self) -> frozenset[str]:
@@ -122,6 +128,8 @@ class Procedure:
     """It returns elements that are not stored, so its statement must not use the graph."""
     is_guard: bool = False
     """It may be called for the error that it raises, so a plan must not avoid the call."""
+    reads_files: bool = False
+    """It reads a file or a URL, so its statement has the rules of one with ``LOAD CSV``."""
     scans_graph: bool = False
     """It may read the whole graph, so its statement waits for the column cache."""
     privilege: str | None = "read"
@@ -137,7 +145,7 @@ class Procedure:
         privileges = {ADMIN} if self.admin else set()
         if self.privilege is not None:
             privileges |= {"access", self.privilege}
-        if self.writes and self.privilege not in ("index", "constraint"):
+        if self.reads_files or (self.writes and self.privilege not in ("index", "constraint")):
             privileges |= {"access", "write"}
         return privileges
 
@@ -146,6 +154,18 @@ class Procedure:
         """The argument types that the binder accepts: also those that always convert."""
         kinds = (it | Kind.INTEGER if it & Kind.FLOAT else it for it in self.takes.values())
         return [it | Kind.ELEMENT if it & Kind.MAP else it for it in kinds]
+
+    @property
+    def as_function(self) -> Signature:
+        """The signature of a function whose value is the only output of the first record."""
+        (gives,), names = self.gives.values(), tuple(self.takes)
+        return Signature(
+            self.name,
+            tuple(self.accepted),
+            gives,
+            description=self.description,
+            argument_names=names,
+        )
 
     @property
     def default_texts(self) -> dict[str, str]:

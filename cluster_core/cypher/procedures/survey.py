@@ -70,7 +70,7 @@ class Survey:
     def __init__(self, call: Invocation, config: Datum) -> None:
         self._call = call
         self._config = config
-        self._sample = integer_option(config, "sample", 1_000) or 1
+        self.sample = integer_option(config, "sample", 1_000) or 1
         far_nodes_max = integer_option(config, "maxRels", 100)
         self._far_nodes_max = math.inf if far_nodes_max < 0 else far_nodes_max
         self.labels: dict[str, Profile] = {}
@@ -78,17 +78,22 @@ class Survey:
         self.connections: set[tuple[str, str, str]] = set()
         """Triples of a source label, a relationship type and a target label."""
 
-    async def take(self) -> Survey:
+    async def choose(self) -> Survey:
+        """Count the labels and types that the options select, and read no element."""
         store = self._call.store
         self.labels = self._chosen(await store.count_by_label("nodes"), "Labels")
         self.types = self._chosen(await store.count_by_label("edges"), "Rels")
+        return self
+
+    async def take(self) -> Survey:
+        await self.choose()
         for label, profile in self.labels.items():
-            async with aclosing(sampled(self._call, Search("nodes", (label,)), self._sample)) as it:
+            async with aclosing(sampled(self._call, Search("nodes", (label,)), self.sample)) as it:
                 async for page in it:
                     await self._note_properties(profile, page)
                     await self._follow(label, cast("Sequence[Node]", page))
         for type_, profile in self.types.items():
-            async with aclosing(sampled(self._call, Search("edges", (type_,)), self._sample)) as it:
+            async with aclosing(sampled(self._call, Search("edges", (type_,)), self.sample)) as it:
                 async for page in it:
                     await self._note_properties(profile, page)
                     await self._note_ends(cast("Sequence[Relationship]", page))

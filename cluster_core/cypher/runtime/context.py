@@ -116,7 +116,7 @@ class ExecutionContext:
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
-        self.prepare: Callable[[str, LimitConfig], Awaitable[Program]] | None = None
+        self.prepare: Callable[[str, LimitConfig, str], Awaitable[Program]] | None = None
         """Prepares the dynamic Cypher of a procedure."""
 
     def fork(self, store: Store) -> ExecutionContext:
@@ -207,7 +207,7 @@ class ExecutionContext:
         self.passing_bytes += passing
         held = self.kept_bytes + self.passing_bytes
         self.peak_bytes = max(self.peak_bytes, held)
-        if held > self.limits.cypher_memory_bytes_max:
+        if held + self.governor.outer_bytes > self.limits.cypher_memory_bytes_max:
             raise TooLarge.beyond(
                 "cypher_memory_bytes_max",
                 self.limits.cypher_memory_bytes_max,

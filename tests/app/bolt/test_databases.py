@@ -238,3 +238,14 @@ async def test_the_log_names_the_database_of_a_ready_index(admin, caplog):
     await rows(admin, "CALL db.awaitIndexes()", "crm")
     await rows(admin, "DROP INDEX logged", "crm")
     assert "is ready in the database crm" in caplog.text
+
+
+async def test_apoc_runs_in_the_database_and_access_mode_of_its_session(admin):
+    statement = """CALL apoc.cypher.run('MATCH (n:Own) RETURN n', {}) YIELD value
+        WITH value.n AS n, apoc.create.vNode(['View'], {of: value.n.name}) AS view
+        RETURN view, apoc.create.vRelationship(n, 'AS', {}, view) AS link, n"""
+    reading = {"database_": "shop", "routing_": RoutingControl.READ}
+    ((view, link, own),) = (await admin.execute_query(statement, **reading)).records
+    assert (view.labels, dict(view), link.nodes) == ({"View"}, {"of": "shop"}, (own, view))
+    with pytest.raises(ClientError, match="read access mode"):
+        await admin.execute_query("CALL apoc.cypher.doIt('CREATE ()', {})", **reading)

@@ -177,6 +177,9 @@ def test_what_is_finer_than_a_database_is_refused(command):
         ("FOREACH (x IN [1] | CREATE ())", "access write"),
         ("LOAD CSV FROM 'file:///a' AS row RETURN row", "access write"),
         ("CALL apoc.create.node([], {})", "access read write"),
+        ("CALL apoc.cypher.doIt('RETURN 1', {})", "access read write"),
+        ("CALL apoc.load.json('a.json')", "access read write"),
+        ("RETURN apoc.cypher.runFirstColumnMany('RETURN 1', {})", "access read"),
         ("CALL dbms.components() YIELD name MATCH (n) RETURN n", "access read"),
         ("CALL dbms.components() YIELD name CREATE ()", "access write"),
         ("DROP INDEX a", "access index"),
@@ -218,6 +221,25 @@ async def test_dynamic_cypher_needs_the_privileges_of_its_own_text(node):
         with pytest.raises(CypherError, match="cannot"):
             await run(query, "RETURN 1")
     assert await rows_of(node, "MATCH (n) RETURN count(n)") == [[1]]
+
+
+async def test_dynamic_cypher_and_exports_have_the_privileges_of_their_caller(node):
+    read, index = "MATCH {*} ON GRAPH neo4j", "INDEX ON DATABASE neo4j"
+    for grants, statement in (
+        ([read], "CALL apoc.cypher.run('SHOW USERS', {})"),
+        ([read], "CALL apoc.export.csv.all('a.csv', {})"),
+        ([index], "CALL apoc.schema.assert({}, {A: ['a']})"),
+        (
+            [read, "WRITE ON GRAPH neo4j"],
+            "CALL apoc.do.when(true, 'CALL apoc.schema.assert({}, {})', '')",
+        ),
+    ):
+        with pytest.raises(Forbidden):
+            await node.execute_cypher(statement, client=await user_with(node, *grants))
+    streamed = "CALL apoc.export.json.all(null, {stream: true}) YIELD done RETURN done"
+    assert (await node.execute_cypher(streamed, client=await user_with(node, read))).rows == [
+        [True]
+    ]
 
 
 async def test_an_embedded_client_that_is_no_admin_administers_nothing(node):

@@ -135,3 +135,100 @@ async def test_only_a_whole_float_is_taken_as_an_id(server):
     for number, message in ((7.0, "7 is not the id of a node"), (7.5, "not a float")):
         with pytest.raises(CypherError, match=message):
             await rows_of(server, "CALL apoc.create.addLabels($id, [])", id=number)
+
+
+AT = "MATCH (s:Ferry)-[r:AT]->(p) MATCH (third {no: 3}) SET r.n = 7 WITH *"
+
+
+@pytest.mark.parametrize(
+    ("call", "after"),
+    [
+        ("setType(r, 'NEAR')", [1, "NEAR", None]),
+        ("from(r, third)", [3, "AT", None]),
+        ("to(r, third)", [1, "AT", 3]),
+        ("invert(r)", [None, "AT", 1]),
+    ],
+)
+async def test_a_redirected_relationship_replaces_the_old_one(harbour, call, after):
+    statement = f"""{AT}, id(r) AS old CALL apoc.refactor.{call} YIELD input, output, error
+        RETURN input = old, output.n, error"""
+    assert await rows_of(harbour, statement) == [[True, 7, None]]
+    assert await rows_of(harbour, "MATCH (a)-[r {n: 7}]->(b) RETURN a.no, type(r), b.no") == [after]
+    assert await rows_of(harbour, "MATCH ()-[r]->() RETURN count(r)") == [[4]]
+
+
+async def test_a_clone_has_the_labels_properties_and_relationships(harbour):
+    statement = """MATCH (s {no: 2}) SET s.tons = 5 WITH s
+        CALL apoc.refactor.cloneNodes([s], true, ['no']) YIELD output AS c
+        RETURN labels(c), properties(c), COUNT { (c)-->() }, COUNT { (c)<--() }"""
+    assert await rows_of(harbour, statement) == [[["Ship"], {"tons": 5}, 2, 1]]
+
+
+@pytest.mark.parametrize(
+    ("call", "total", "constraints", "pattern"),
+    [
+        ("label('Ship', 'Boat')", 3, ["ship"], "(:Boat&!Ship)"),
+        ("label('Ship', 'Boat', [s, p])", 1, ["ship"], "(:Boat)"),
+        ("type('TOWS', 'PULLS')", 3, [], "()-[:PULLS]->()"),
+        ("nodeProperty('no', 'id')", 3, ["ship"], "(n WHERE n.id > 0 AND n.no IS NULL)"),
+        ("typeProperty('n', 'm')", 1, [], "()-[{m: 7}]->()"),
+    ],
+)
+async def test_names_are_changed(harbour, call, total, constraints, pattern):
+    statement = f"""{AT} CALL apoc.refactor.rename.{call} YIELD total, constraints
+        RETURN total, constraints, COUNT {{ {pattern} }}"""
+    assert await rows_of(harbour, statement) == [[total, constraints, total]]
+
+
+async def test_virtual_elements_mix_with_stored_ones_but_cannot_be_written(harbour):
+    made = """MATCH (s:Ferry) WITH s, apoc.create.vNode(['Fleet'], {size: 3}) AS v
+        CALL apoc.create.vRelationship(s, 'IN', {n: 1}, v) YIELD rel"""
+    statement = f"""{made} SET s.seen = true WITH * OPTIONAL MATCH (v)--(other)
+        RETURN v, rel, endNode(rel).size, other, collect(apoc.create.virtual.fromNode(s, ['no']))"""
+    ((fleet, rel, size, other, (copy,)),) = await rows_of(harbour, statement)
+    assert (fleet.labels, rel.target, size, other) == (("Fleet",), fleet, 3, None)
+    assert (copy.labels, copy.properties) == (("Ferry", "Ship"), {"no": 1})
+    assert await rows_of(harbour, f"{made} MATCH (v)-[*1..3]-(n) RETURN count(n)") == [[0]]
+    for write in (
+        "SET v.a = 1",
+        "SET v:A",
+        "DELETE rel",
+        "DETACH DELETE v",
+        "CREATE (s)-[:A]->(v)",
+    ):
+        with pytest.raises(CypherError, match="virtual"):
+            await rows_of(harbour, f"{made} {write}")
+    assert await rows_of(harbour, "MATCH (n) RETURN count(n)") == [[4]]
+
+
+async def test_properties_are_listed_by_labels_and_by_type(harbour):
+    assert await rows_of(
+        harbour, "CALL apoc.meta.nodeTypeProperties({excludeLabels: ['x:y']})"
+    ) == [
+        [":`Ferry`:`Ship`", ["Ferry", "Ship"], "no", ["Long"], False, 1, 1],
+        [":`Pier`:`x:y`", ["Pier", "x:y"], "zone", ["String"], False, 1, 1],
+        [":`Ship`", ["Ship"], "no", ["Long"], False, 2, 2],
+    ]
+    assert await rows_of(harbour, "CALL apoc.meta.relTypeProperties({includeRels: ['TOWS']})") == [
+        [":`TOWS`", ["Ferry", "Ship"], ["Ship"], None, None, False, 0, 1],
+        [":`TOWS`", ["Ship"], ["Ship"], None, None, False, 0, 2],
+    ]
+
+
+async def test_a_schema_is_asserted(harbour):
+    exists = """RETURN apoc.schema.node.indexExists('Pier', ['zone']),
+        apoc.schema.node.constraintExists('Pier', ['zone']),
+        apoc.schema.relationship.indexExists('Pier', ['zone'])"""
+    assert await rows_of(harbour, exists) == [[True, False, False]]
+    call = "CALL apoc.schema.assert({Buoy: [['a', 'b']]}, {Ship: ['no'], Pier: ['zone']})"
+    assert await rows_of(harbour, call) == [
+        ["Pier", "zone", ["zone"], False, "DROPPED"],
+        ["Buoy", None, ["a", "b"], False, "CREATED"],
+        ["Ship", "no", ["no"], True, "KEPT"],
+        ["Pier", "zone", ["zone"], True, "CREATED"],
+    ]
+    assert await rows_of(harbour, exists) == [[True, True, False]]
+    kept = await rows_of(harbour, "CALL apoc.schema.assert(null, {}, false) YIELD action RETURN *")
+    assert kept == [["KEPT"]] * 3
+    await rows_of(harbour, "CALL apoc.schema.assert({}, {Ship: ['no']})")
+    await rows_of(harbour, SCHEMA[1])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import (
     AsyncGenerator,
+    AsyncIterable,
     Callable,
     Collection,
     Iterable,
@@ -13,7 +14,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import contextmanager
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import asdict
 
@@ -53,6 +54,7 @@ from cluster_core.coordinator.statements.writes.write_overlay import WriteOverla
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.errors import NeedsImplicitTransaction
+from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import (
     BatchOutcome,
@@ -188,6 +190,15 @@ class SnapshotStore:
         self._begin_unrepeatable()
         return self._context.csv_files.read(url, format)
 
+    def read_text(self, url: str) -> AsyncGenerator[str, None]:
+        self._begin_unrepeatable()
+        return self._context.csv_files.read_text(url)
+
+    async def write_file(self, name: str, chunks: AsyncIterable[str]) -> None:
+        self._begin_unrepeatable()
+        nonce = self._context.random.randbytes(8).hex()
+        await self._context.csv_files.write(name, chunks, nonce)
+
     def _begin_unrepeatable(self) -> None:
         """Precede a step that would have another outcome the second time. Raises ReadAgain."""
         self.snapshot_reader.abandon_speculation()
@@ -240,6 +251,8 @@ class SnapshotStore:
     def _interned(self, element: Element) -> Element:
         if element.deleted or is_new(element):
             return element
+        if is_virtual(element):
+            return _with_ends(element, self._interned)
         if element.record is not None:
             return self._elements.of(element.record)
         if not isinstance(element, Relationship):
@@ -382,6 +395,8 @@ class SnapshotStore:
     def _adopted(self, element: Element) -> Element:
         if element.deleted or (is_new(element) and element.record is None):
             return element
+        if is_virtual(element):
+            return _with_ends(element, self._adopted)
         stored = element.id if element.record is None else id_of(element.record.digest)
         if not isinstance(element, Relationship):
             return self.node(stored)
@@ -449,6 +464,7 @@ class SnapshotStore:
         return existing
 
     async def drop_index(self, index: Index) -> bool:
+        self._begin_unrepeatable()
         was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
         self._effects.constraints_removed += was_there and index.is_constraint
         self._effects.indexes_removed += was_there and not index.is_constraint
@@ -512,3 +528,12 @@ class SnapshotStore:
                 copies[id(element)] = element_of(self.cids.record_of(element))
             if number % (CREATIONS_PER_TURN if is_new(element) else PAGE_MAX) == 0:
                 await asyncio.sleep(0)
+
+
+def _with_ends(virtual: Element, own: Callable[[Node], Any]) -> Element:
+    """Return a virtual element whose stored ends, if it has any, are replaced by ``own`` ones."""
+    if not isinstance(virtual, Relationship) or virtual.record is None:
+        return virtual
+    copy = Relationship(virtual.id, virtual.type, own(virtual.source), own(virtual.target))
+    copy.read(virtual.record)
+    return copy

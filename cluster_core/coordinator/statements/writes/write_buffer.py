@@ -17,6 +17,8 @@ from cluster_core.coordinator.statements.writes.elements import (
 )
 from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_memory import CHANGE_BYTES
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.property_values import are_short
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Links
@@ -64,6 +66,11 @@ _State: TypeAlias = tuple[tuple[str, ...], dict[str, Value]]
 def _state_of(element: Element) -> _State:
     labels = element.labels if isinstance(element, Node) else None
     return labels or (), element.properties or {}
+
+
+def _require_stored(element: Element) -> None:
+    if is_virtual(element):
+        raise argument_error("a virtual node or relationship cannot be changed or connected")
 
 
 class WriteBuffer:
@@ -117,6 +124,7 @@ class WriteBuffer:
         for end in (source, target):
             if end.deleted:
                 end.current_properties()  # raises
+            _require_stored(end)
         self._checked_labels((type,))
         admitted = self._admitted(properties) if properties else {}
         made = Relationship(self._new_id(), type, source, target, admitted)
@@ -199,6 +207,7 @@ class WriteBuffer:
             raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
         identity = identity_of(element)
         if identity not in self._before:
+            _require_stored(element)
             self._before[identity] = None if is_created else _state_of(element)
             if identity not in self.touched:
                 self.account.add(CHANGE_BYTES)

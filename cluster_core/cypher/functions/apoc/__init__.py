@@ -12,12 +12,13 @@ from cluster_core.cypher.functions.apoc import (
     patterns,
     text,
     validation,
+    virtual,
 )
 
 __all__ = ["TABLE"]
 
 TABLE: Final = tuple(
     function
-    for subject in (collections, conversions, dates, maps, patterns, text, validation)
+    for subject in (collections, conversions, dates, maps, patterns, text, validation, virtual)
     for function in subject.TABLE
 )

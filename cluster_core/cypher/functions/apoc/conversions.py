@@ -23,7 +23,7 @@ from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship,
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
 
-__all__ = ["TABLE", "type_name"]
+__all__ = ["TABLE", "JsonWriter", "type_name"]
 
 _TYPE_NAMES: Final = {"DATETIME": "DATE_TIME", "LOCAL_DATETIME": "LOCAL_DATE_TIME"}
 _FORMATTED_BYTES: Final = 16 * ITEM_BYTES
@@ -51,7 +51,7 @@ def _point_entries(point: Point) -> dict[str, Datum]:
     return {"crs": point.system.name, "x": x, "y": y, "z": z}
 
 
-class _JsonWriter:
+class JsonWriter:
     """Converts values to JSON's types. An element adds its properties, so sizes are counted."""
 
     def __init__(self, context: FunctionContext) -> None:
@@ -141,7 +141,7 @@ TABLE: Final = (
     apoc("create.uuid() STRING", random_uuid, "Returns a UUID.", needs_context=True, random=True),
     _with_null(
         "convert.toJson(value ANY) STRING",
-        lambda context, value: _JsonWriter(context).text(value),
+        lambda context, value: JsonWriter(context).text(value),
         "Formats a value as JSON.",
         needs_context=True,
     ),

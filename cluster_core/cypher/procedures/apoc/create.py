@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 from math import isfinite
 from typing import Final
 
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.apoc.virtual import virtual_node, virtual_relationship
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.store import Of
@@ -24,12 +26,18 @@ async def _node(call: Invocation, labels: Datum, properties: Datum) -> Records:
     return [[call.store.create_node(_label_names(labels), await storable(call, properties))]]
 
 
-async def _nodes(call: Invocation, labels: Datum, maps: Datum) -> Pages:
+async def _virtual_node(call: Invocation, labels: Datum, properties: Datum) -> Records:
+    return [[virtual_node(call.functions, labels, await storable(call, properties))]]
+
+
+async def _nodes(
+    make: Callable[..., Awaitable[Records]], call: Invocation, labels: Datum, maps: Datum
+) -> Pages:
     await call.load(item for item in maps or () if isinstance(item, Element))
     for item in maps or ():
         if not kind_of(properties := coerced(item, Kind.MAP)) & Kind.MAP:
             raise argument_error("`props` must be a list of maps")
-        yield await _node(call, labels, properties)
+        yield await make(call, labels, properties)
 
 
 async def _relationship(
@@ -38,6 +46,14 @@ async def _relationship(
     ends = present(source, "from"), present(target, "to")
     values = await storable(call, properties)
     return [[call.store.create_relationship(present(type_, "relType"), *ends, values)]]
+
+
+async def _virtual_relationship(
+    call: Invocation, source: Datum, type_: Datum, properties: Datum, target: Datum
+) -> Records:
+    await call.load([present(source, "from"), present(target, "to")])
+    values, type_ = await storable(call, properties), present(type_, "relType")
+    return [[virtual_relationship(call.functions, source, type_, values, target)]]
 
 
 async def _label(call: Invocation, nodes: Datum, labels: Datum, *, how: str) -> Pages:
@@ -97,7 +113,11 @@ _writing: Final = partial(built_in, writes=True)
 TABLE: Final = (
     _writing("apoc.create.node", {"labels": _L, "props": _M}, _NODE, _node, "Creates a node."),
     _writing(
-        "apoc.create.nodes", {"labels": _L, "props": _L}, _NODE, _nodes, "Creates a node per map."
+        "apoc.create.nodes",
+        {"labels": _L, "props": _L},
+        _NODE,
+        partial(_nodes, _node),
+        "Creates a node per map.",
     ),
     _writing(
         "apoc.create.relationship",
@@ -105,6 +125,27 @@ TABLE: Final = (
         _REL,
         _relationship,
         "Creates a relationship.",
+    ),
+    built_in(
+        "apoc.create.vNode",
+        {"labels": _L, "props": _M},
+        _NODE,
+        _virtual_node,
+        "Returns a node that is not stored.",
+    ),
+    built_in(
+        "apoc.create.vNodes",
+        {"labels": _L, "props": _L},
+        _NODE,
+        partial(_nodes, _virtual_node),
+        "Returns a node that is not stored for each map.",
+    ),
+    built_in(
+        "apoc.create.vRelationship",
+        {"from": Kind.NODE, "relType": _S, "props": _M, "to": Kind.NODE},
+        _REL,
+        _virtual_relationship,
+        "Returns a relationship that is not stored.",
     ),
     *(
         _writing(

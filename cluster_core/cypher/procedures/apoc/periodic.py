@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, deque
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, contextmanager, nullcontext, suppress
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, nullcontext, suppress
 from functools import partial
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.parser.lexer import PARAMETER, tokens_of
+from cluster_core.cypher.procedures.apoc.dynamic import STATISTICS, binding, inside
 from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.sizes import weight
@@ -30,15 +31,6 @@ _MESSAGES_MAX: Final = 100
 """Distinct error messages in the result."""
 _RETRIES_MAX: Final = 100
 _ROW_BYTES: Final = 250
-_STATISTICS: Final = {
-    "nodesCreated": "nodes_created",
-    "nodesDeleted": "nodes_deleted",
-    "relationshipsCreated": "relationships_created",
-    "relationshipsDeleted": "relationships_deleted",
-    "propertiesSet": "properties_set",
-    "labelsAdded": "labels_added",
-    "labelsRemoved": "labels_removed",
-}
 
 
 class _Batch(NamedTuple):
@@ -59,17 +51,6 @@ def _positive(config: Datum, name: str, default: int) -> int:
     if (value := integer_option(config, name, default)) < 1:
         raise argument_error(f"`{name}` must be at least 1")
     return value
-
-
-@contextmanager
-def _inside(argument: str) -> Iterator[None]:
-    """An offset in an inner statement would point to the wrong place in the outer one."""
-    try:
-        yield
-    except CypherError as error:
-        error.offset, error.detail = None, f"{argument}: {error.detail}"
-        error.args = (error.detail,)
-        raise
 
 
 async def _action_of(call: Invocation, text: str, columns: list[str], config: Datum) -> _Action:
@@ -97,11 +78,11 @@ async def _action_of(call: Invocation, text: str, columns: list[str], config: Da
     from_rows = used.intersection(columns).difference(given)
     per_row = mode == "SINGLE" or bool(from_rows)
     if mode == "SINGLE":
-        prefix = _binding("$", columns)
+        prefix = binding("$", columns)
     elif from_rows:
-        prefix = _binding("$", [name for name in columns if name not in from_rows])
+        prefix = binding("$", [name for name in columns if name not in from_rows])
     else:
-        prefix = "UNWIND $_batch AS _batch " + _binding("_batch.", columns)
+        prefix = "UNWIND $_batch AS _batch " + binding("_batch.", columns)
     try:
         return _Action(await call.prepare(prefix + text), per_row)
     except CypherError:
@@ -110,11 +91,6 @@ async def _action_of(call: Invocation, text: str, columns: list[str], config: Da
             with suppress(CypherError):
                 return _Action(await call.prepare(text), per_row)
         raise
-
-
-def _binding(source: str, columns: list[str]) -> str:
-    names = [f"`{name.replace('`', '``')}`" for name in columns]
-    return f"WITH {', '.join(f'{source}{name} AS {name}' for name in names)} " if names else ""
 
 
 class _Iteration:
@@ -137,7 +113,7 @@ class _Iteration:
 
     async def run(self, query: str, action_text: str) -> None:
         call = self._call
-        with _inside("cypherIterate"):
+        with inside("cypherIterate"):
             program = await call.prepare(query)
             if program.access != "read":
                 raise argument_error("this statement cannot write")
@@ -145,7 +121,7 @@ class _Iteration:
         async with nullcontext() if table.rest is None else aclosing(table.rest):
             if not table.columns:
                 raise argument_error("cypherIterate must return at least one column")
-            with _inside("cypherAction"):
+            with inside("cypherAction"):
                 action = await _action_of(call, action_text, list(table.columns), self._config)
             async with aclosing(self._batches(table)) as batches:
                 async for batch in batches:
@@ -169,7 +145,7 @@ class _Iteration:
                 if len(rows) == self._size:
                     yield self._counted(rows, size)
                     rows, size = [], 0
-            with _inside("cypherIterate"):
+            with inside("cypherIterate"):
                 table = None if first.rest is None else await anext(first.rest, None)
         if rows or not self._counts["batches"]:  # APOC runs one batch even without rows
             yield self._counted(rows, size)
@@ -239,7 +215,7 @@ async def _iterate(call: Invocation, query: Datum, action: Datum, config: Datum)
     begin_s, before = store.steady_s(), store.batch_counters()
     await iteration.run(present(query, "cypherIterate"), present(action, "cypherAction"))
     after = store.batch_counters()
-    changes = {name: after[field] - before[field] for name, field in _STATISTICS.items()}
+    changes = {name: after[field] - before[field] for name, field in STATISTICS.items()}
     return [iteration.record(store.steady_s() - begin_s, changes)]
 
 

@@ -16,7 +16,7 @@ from cluster_core.cypher.sizes import bounded
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 from cluster_core.graph.model.values import Value
 
-__all__ = ["TABLE"]
+__all__ = ["TABLE", "relationships_of"]
 
 _MODES: Final = ("discard", "overwrite", "override", "combine")
 _ANY_NAME: Final = ".*"
@@ -92,7 +92,7 @@ async def _move_relationships(call: Invocation, nodes: list[Node], config: Datum
     preserves_loops = flag_option(config, "preserveExistingSelfRels", True)
     groups: dict[Hashable, tuple[Node, Node, list[Relationship]]] = {}
     obsolete: list[Relationship] = []
-    for it in await _relationships_of(call, nodes if combines else nodes[1:]):
+    for it in await relationships_of(call, nodes if combines else nodes[1:]):
         await call.spend(5)
         if preserves_loops and it.source == it.target == first:
             continue
@@ -115,7 +115,7 @@ async def _move_relationships(call: Invocation, nodes: list[Node], config: Datum
     await store.delete(obsolete)
 
 
-async def _relationships_of(call: Invocation, nodes: list[Node]) -> list[Relationship]:
+async def relationships_of(call: Invocation, nodes: list[Node]) -> list[Relationship]:
     """Return the loaded relationships of ``nodes``, in the order of the nodes."""
     by_node: dict[bytes, list[Relationship]] = {node.id: [] for node in nodes}
     async with aclosing(adjacent(call, list(by_node), "both")) as pages:

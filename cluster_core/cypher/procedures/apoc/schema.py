@@ -1,22 +1,26 @@
-"""``apoc.schema``: the indexes of nodes with their selectivity, and the values of a property."""
+"""``apoc.schema``: lists, tests and asserts indexes and constraints, and the values of a key."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable
 from contextlib import aclosing
+from functools import partial
 from itertools import product
 from typing import Final
 
 from cluster_core.cypher.comparison import equivalence_key
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.index_creation import declare
 from cluster_core.cypher.procedures.arguments import option, present, strings
 from cluster_core.cypher.procedures.indexes import constraint_type
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.procedures.survey import sampled
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.store import Index, Search
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["TABLE"]
+__all__ = ["FUNCTIONS", "TABLE"]
 
 _STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
 _INDEX: Final = {
@@ -91,7 +95,100 @@ async def _distinct(call: Invocation, label: Datum, key: Datum) -> Records:
     return [[list(values.values())]]
 
 
+async def _exists(
+    for_relationships: bool, constraint: bool, call: Invocation, label: Datum, keys: Datum
+) -> Records:
+    """A unique key counts as an index too."""
+    wanted = for_relationships, tuple(strings(keys, "propertyName"))
+    found = (
+        index.is_constraint if constraint else index.unique or not index.is_constraint
+        for index in await call.store.indexes()
+        if label in index.labels and (index.for_relationships, index.properties) == wanted
+    )
+    return [[any(found)]]
+
+
+def _asserted(given: Datum, *, unique: bool) -> list[Index]:
+    """A constraint on a list of keys is a node key."""
+    wanted = []
+    for label, entries in (given or {}).items():
+        if type(entries) is not list or not {str, list}.issuperset(map(type, entries)):
+            raise type_error(f"`{label}` must have a list of keys, or of lists of keys")
+        for entry in entries:
+            if not (keys := tuple(strings(entry, label)) if type(entry) is list else (entry,)):
+                raise argument_error(f"`{label}` has an empty list of keys")
+            kind = "range" if not unique else "key" if type(entry) is list else "unique"
+            wanted.append(Index(label, keys, unique, kind=kind))
+    return wanted
+
+
+def _subject(index: Index) -> tuple[bool, str, tuple[str, ...]]:
+    return index.is_constraint, index.label, index.properties
+
+
+async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: Datum) -> Records:
+    """Drop before creating, so that a constraint can take the place of an index."""
+    store = call.store
+    listed = _asserted(indexes, unique=False) + _asserted(constraints, unique=True)
+    wanted = {_subject(index): index for index in listed}
+    existing = [index for index in await store.indexes() if index.label]
+    present_subjects = set(map(_subject, existing))
+    actions = [
+        (index, "DROPPED" if drops and _subject(index) not in wanted else "KEPT")
+        for index in existing
+    ]
+    actions += [
+        (it, "CREATED") for subject, it in wanted.items() if subject not in present_subjects
+    ]
+    if any(index.is_constraint and action != "KEPT" for index, action in actions):
+        Requirements(("constraint",)).authorize(store.client().principal, call.functions.database)
+    for index, action in actions:
+        if action == "DROPPED":
+            await store.drop_index(index)
+        elif action == "CREATED":
+            await declare(index, store)
+    actions.sort(key=lambda pair: pair[0].is_constraint)
+    return [
+        [
+            it.label,
+            None if it.properties[1:] else it.properties[0],
+            [*it.properties],
+            it.unique,
+            action,
+        ]
+        for it, action in actions
+    ]
+
+
+FUNCTIONS: Final = tuple(
+    built_in(
+        f"apoc.schema.{element}.{noun}Exists",
+        {argument: Kind.STRING, "propertyName": Kind.LIST},
+        {"value": Kind.BOOLEAN},
+        partial(_exists, element == "relationship", noun == "constraint"),
+        f"Tests whether {element}s have {article} {noun} on exactly these properties.",
+    )
+    for element, argument in (("node", "labelName"), ("relationship", "type"))
+    for article, noun in (("an", "index"), ("a", "constraint"))
+)
+
 TABLE: Final = (
+    built_in(
+        "apoc.schema.assert",
+        {"indexes": Kind.MAP, "constraints": Kind.MAP, "dropExisting": Kind.BOOLEAN},
+        {
+            "label": Kind.ANY,
+            "key": Kind.STRING,
+            "keys": Kind.LIST,
+            "unique": Kind.BOOLEAN,
+            "action": Kind.STRING,
+        },
+        _assert,
+        "Creates the given indexes and constraints, and by default drops the others.",
+        True,
+        writes=True,
+        privilege="index",
+    ),
     built_in(
         "apoc.schema.nodes",
         {"config": Kind.MAP},

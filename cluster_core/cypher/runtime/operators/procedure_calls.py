@@ -44,7 +44,7 @@ class _Invocation:
         self._run = run
         self._procedure = procedure
         self.store, self.limits, self.functions = run.store, run.limits, run.function_context
-        self.view = run.view
+        self.view, self.meter = run.view, run
         self.yielded = yielded
         self.kept_bytes = 0
 
@@ -60,7 +60,7 @@ class _Invocation:
 
     async def prepare(self, text: str) -> Program:
         assert self._run.prepare is not None
-        program = await self._run.prepare(text, self.limits)
+        program = await self._run.prepare(text, self.limits, self.functions.database)
         subject = f"a statement in {self._procedure.name}()"
         if not self._procedure.writes and (program.access != "read" or program.reads_files):
             raise argument_error(f"{subject} cannot write, or read files")
@@ -82,7 +82,10 @@ class _Invocation:
         self, program: Program, store: Store, parameters: Mapping[str, Datum], *, stream: bool
     ) -> Table:
         functions = replace(self.functions, digest_of=store.digest_of)
-        return await program.run(store, parameters, functions, self._run.governor, stream=stream)
+        run = self._run
+        held = 0 if self._procedure.in_transactions else run.kept_bytes + run.passing_bytes
+        governor = run.governor.nested(held)  # a batch is a transaction with a limit of its own
+        return await program.run(store, parameters, functions, governor, stream=stream)
 
 
 @dataclass

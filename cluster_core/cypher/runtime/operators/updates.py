@@ -14,9 +14,8 @@ from typing import Final, NamedTuple, cast
 from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelationship
 from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
-from cluster_core.cypher.operators import stored
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
-from cluster_core.cypher.property_values import are_short
+from cluster_core.cypher.property_values import are_short, stored
 from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
     ExecutionContext,

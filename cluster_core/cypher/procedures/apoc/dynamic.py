@@ -1,0 +1,182 @@
+"""Dynamic Cypher: ``apoc.cypher``, ``apoc.when``, ``apoc.case`` and their writing forms.
+
+An inner statement runs on the caller's store, and so in its transaction, read set and counters.
+:meth:`Invocation.prepare` refuses one that needs more than the calling procedure has declared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable, Iterator
+from contextlib import aclosing, contextmanager, nullcontext
+from functools import partial
+from typing import Final
+
+from cluster_core.cypher.errors import CypherError, argument_error, type_error
+from cluster_core.cypher.parser.lexer import Token, tokens_of
+from cluster_core.cypher.procedures.arguments import present
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.requirements import ADMIN
+from cluster_core.cypher.sizes import require_room, weight
+from cluster_core.cypher.statements import Table
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["FUNCTIONS", "STATISTICS", "TABLE", "binding", "inside", "results"]
+
+STATISTICS: Final = {
+    "nodesCreated": "nodes_created",
+    "nodesDeleted": "nodes_deleted",
+    "relationshipsCreated": "relationships_created",
+    "relationshipsDeleted": "relationships_deleted",
+    "propertiesSet": "properties_set",
+    "labelsAdded": "labels_added",
+    "labelsRemoved": "labels_removed",
+}
+"""APOC's names for the counters of a statement."""
+
+
+@contextmanager
+def inside(argument: str) -> Iterator[None]:
+    """An offset in an inner statement would point to the wrong place in the outer one."""
+    try:
+        yield
+    except CypherError as error:
+        error.offset, error.detail = None, f"{argument}: {error.detail}"
+        error.args = (error.detail,)
+        raise
+
+
+def binding(source: str, columns: Iterable[str]) -> str:
+    """Return a ``WITH`` that makes a variable of each parameter, or of each key of a map."""
+    names = [f"`{name.replace('`', '``')}`" for name in columns]
+    return f"WITH {', '.join(f'{source}{name} AS {name}' for name in names)} " if names else ""
+
+
+async def results(call: Invocation, text: str, parameters: Datum) -> AsyncGenerator[Table, None]:
+    """Run a statement, and yield its result in one or more parts. The caller must close this."""
+    with inside("in the inner statement"):
+        program = await call.prepare(text)
+        if program.requirements.command or ADMIN in program.requirements.privileges:
+            raise argument_error("it cannot be an administration command")
+        first = await call.run(program, call.store, parameters or {}, stream=True)
+        async with nullcontext() if first.rest is None else aclosing(first.rest):
+            table: Table | None = first
+            while table is not None:
+                call.keep(table.size_bytes)
+                await call.spend(50 + table.size_bytes // 64)
+                table.rows[:] = call.store.intern(table.rows)  # it may have read the column cache
+                yield table
+                call.keep(-table.size_bytes)
+                table = None if first.rest is None else await anext(first.rest, None)
+
+
+def _with_variables(call: Invocation, text: str | None, parameters: Datum) -> str:
+    """Make the parameters variables too. A prefix such as ``CYPHER 5`` stays in front."""
+    text, begin = present(text, "statement"), 0
+    assert text is not None
+    if parameters and text.lstrip()[:6].upper() == "CYPHER":
+        tokens = iter(_tokens(call, text)[1:])
+        begin = next((it.start for it in tokens if it.is_name and not _is_option(text, it)), 0)
+    return text[:begin] + binding("$", sorted(parameters or ())) + text[begin:]
+
+
+def _is_option(text: str, token: Token) -> bool:
+    return text[token.end :].lstrip().startswith("=") or text[: token.start].rstrip().endswith("=")
+
+
+def _tokens(call: Invocation, text: str) -> list[Token]:
+    with inside("in the inner statement"):
+        tokens = tokens_of(text, call.limits.cypher_tokens_max)
+    call.meter.charge(2 * len(tokens))
+    return tokens
+
+
+async def _run(call: Invocation, text: Datum, parameters: Datum) -> Pages:
+    async with aclosing(
+        results(call, _with_variables(call, text, parameters), parameters)
+    ) as parts:
+        async for part in parts:
+            yield [[dict(zip(part.columns, row, strict=True))] for row in part.rows]
+
+
+async def _case(call: Invocation, conditionals: Datum, otherwise: Datum, params: Datum) -> Pages:
+    conditions, texts = present(conditionals, "conditionals")[::2], conditionals[1::2]
+    if len(conditions) != len(texts):
+        raise argument_error("`conditionals` must have a statement after each condition")
+    for condition, text in zip(conditions, texts, strict=True):
+        if not (condition is None or type(condition) is bool) or type(text) is not str:
+            raise type_error("`conditionals` must have a boolean and a string in turn")
+    pairs = zip(conditions, texts, strict=True)
+    if not (chosen := next((text for condition, text in pairs if condition), otherwise)):
+        yield [[{}]]
+        return
+    async with aclosing(_run(call, chosen, params)) as pages:
+        async for page in pages:
+            yield page
+
+
+def _when(
+    call: Invocation, condition: Datum, then: Datum, otherwise: Datum, params: Datum
+) -> Pages:
+    return _case(call, [condition, present(then, "ifQuery")], otherwise, params)
+
+
+async def _first_column(call: Invocation, text: Datum, parameters: Datum, *, many: bool) -> Records:
+    values: list[Datum] = []
+    size = 0
+    async with aclosing(
+        results(call, _with_variables(call, text, parameters), parameters)
+    ) as parts:
+        async for part in parts:
+            if not part.columns:
+                raise argument_error("the statement must return a column")
+            if not many:
+                return [[part.rows[0][0] if part.rows else None]]
+            values += (column := [row[0] for row in part.rows])
+            call.keep(own := weight(column))
+            require_room(size := size + own)
+    return [[values]]
+
+
+_S, _M = Kind.STRING, Kind.MAP
+_STATEMENT: Final = {"statement": _S, "params": _M}
+_BRANCH: Final = {"elseQuery": _S, "params": _M}
+_VALUE: Final = {"value": _M}
+_dynamic: Final = partial(built_in, is_guard=True)  # the inner statement may have a guard
+
+TABLE: Final = (
+    _dynamic("apoc.cypher.run", _STATEMENT, _VALUE, _run, "Runs a statement that only reads."),
+    *(
+        _dynamic(f"apoc.cypher.{name}", _STATEMENT, _VALUE, _run, "Runs a statement.", writes=True)
+        for name in ("doIt", "runWrite")
+    ),
+    *(
+        _dynamic(
+            f"apoc.{'do.' * writes}{name}",
+            {**takes, **_BRANCH},
+            _VALUE,
+            body,
+            f"Runs the {'read-only ' * (not writes)}statement that {chooser}.",
+            *("", {}),
+            writes=writes,
+        )
+        for writes in (False, True)
+        for name, takes, body, chooser in (
+            ("when", {"condition": Kind.BOOLEAN, "ifQuery": _S}, _when, "a condition selects"),
+            ("case", {"conditionals": Kind.LIST}, _case, "follows the first true condition"),
+        )
+    ),
+)
+
+FUNCTIONS: Final = tuple(
+    _dynamic(
+        f"apoc.cypher.runFirstColumn{name}",
+        _STATEMENT,
+        {"value": kind},
+        partial(_first_column, many=kind is Kind.LIST),
+        f"Returns {what} of a statement that only reads.",
+    )
+    for name, kind, what in (
+        ("Single", Kind.ANY, "the first value"),
+        ("Many", Kind.LIST, "the first column"),
+    )
+)

@@ -1,0 +1,133 @@
+"""``apoc.load``: streams JSON from the files and URLs that ``LOAD CSV`` may read."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from functools import partial
+from typing import Final
+from urllib.parse import quote
+
+from cluster_core.csv_input.errors import Unreadable
+from cluster_core.csv_input.locations import name_of
+from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.functions.apoc.json_parser import parse_json
+from cluster_core.cypher.procedures.apoc.json_stream import JsonSplitter, Piece
+from cluster_core.cypher.procedures.arguments import flag_option, present
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
+from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+_SCHEME: Final = re.compile(r"\s*[A-Za-z][\w+.-]*:")
+_STEPS_MAX: Final = 32
+_STEP: Final = re.compile(
+    r"""(?P<deep>\.\.|\.?)
+    (?: (?P<all>\*|\[\*\]) | \[(?P<index>-?\d{1,18})\]
+      | \[(?P<quote>['"])(?P<quoted>[^'"]*)(?P=quote)\] | (?P<name>[^.\[\]()*]+) )""",
+    re.VERBOSE,
+)
+
+
+def _steps_of(path: str) -> list[re.Match[str]]:
+    """Parse a JSONPath of keys, indexes, wildcards and deep scans."""
+    steps: list[re.Match[str]] = []
+    position = int(path.startswith("$"))
+    while position < len(path):
+        if (step := _STEP.match(path, position)) is None or len(steps) == _STEPS_MAX:
+            raise argument_error(
+                f"a JSON path may have up to {_STEPS_MAX} steps like .key, ['key'], [0], [*] and "
+                f"..key, but not `{path[position : position + 20]}`: filter with WHERE instead"
+            )
+        steps.append(step)
+        position = step.end()
+    return steps
+
+
+def _children(value: Datum) -> list[Datum]:
+    return list(value.values()) if type(value) is dict else value if type(value) is list else []
+
+
+async def _selected(call: Invocation, document: Datum, steps: list[re.Match[str]]) -> Datum:
+    """Return the list of matches, or the only one if the path has no wildcard or deep scan."""
+    found = [document]
+    for step in steps:
+        parents, found = found, []
+        key = step["name"] or step["quoted"]
+        for parent in parents:  # a deep scan visits the appended values too
+            children = _children(parent)
+            await call.spend(1 + len(children) // 16)
+            if step["deep"] == "..":
+                call.keep(8 * len(children))
+                parents += children
+            if step["all"]:
+                found += children
+            elif step["index"] and type(parent) is list:
+                index = int(step["index"])
+                found += [parent[index]] if -len(parent) <= index < len(parent) else []
+            elif type(parent) is dict and key in parent:
+                found.append(parent[key])
+    is_definite = not any(step["all"] or step["deep"] == ".." for step in steps)
+    return found if not is_definite else found[0] if found else None
+
+
+def _parsed(call: Invocation, piece: Piece) -> Datum:
+    try:
+        return parse_json(call.meter, piece.text)
+    except CypherError as error:
+        cause = error.detail.removeprefix("this string is ")
+        raise Unreadable(f"in or after line {piece.line}: {cause}") from None
+
+
+async def _values(call: Invocation, url: str, path: str) -> AsyncGenerator[list[Datum], None]:
+    """Yield lists of values. An array that starts with an object stands for its items."""
+    steps = _steps_of(path)
+    splitter = JsonSplitter(cuts_arrays=not steps)
+    async with aclosing(call.store.read_text(url)) as chunks:
+        async for chunk in chunks:
+            await call.spend(len(chunk) // 16)
+            for piece in splitter.feed(chunk):
+                value = _parsed(call, piece)
+                call.keep(size := weight(value))
+                await call.spend(10 + size // 64)
+                value = await _selected(call, value, steps)
+                if piece.is_run:
+                    yield value[1:]
+                else:
+                    is_of_maps = type(value) is list and (not value or type(value[0]) is dict)
+                    yield value if is_of_maps else [value]
+                call.keep(-size)
+    yield _parsed(call, splitter.rest())
+
+
+def _as_map(value: Datum) -> Datum:
+    return value if type(value) is dict else {"result": value} if type(value) is list else {}
+
+
+async def _load(as_maps: bool, call: Invocation, url: Datum, path: Datum, config: Datum) -> Pages:
+    if not _SCHEME.match(present(url, "url")):
+        url = f"file:///{quote(url, errors='replace')}"
+    try:
+        async with aclosing(_values(call, url, path or "")) as pages:
+            async for values in pages:
+                yield [[_as_map(value) if as_maps else value] for value in values]
+    except Unreadable as error:
+        if flag_option(config, "failOnError", True):
+            message = f"cannot load {name_of(url)}: {error}"
+            raise CypherError("ExternalResourceFailed", "UnreadableFile", message) from None
+
+
+TABLE: Final = tuple(
+    built_in(
+        f"apoc.load.{name}",
+        {"url": Kind.STRING, "path": Kind.STRING, "config": Kind.MAP},
+        {"value": kind},
+        partial(_load, kind is Kind.MAP),
+        f"Streams the {values} of a JSON file or URL.",
+        *("", {}),
+        reads_files=True,
+    )
+    for name, kind, values in (("json", Kind.MAP, "objects"), ("jsonArray", Kind.ANY, "values"))
+)

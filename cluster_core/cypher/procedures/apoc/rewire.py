@@ -1,0 +1,177 @@
+"""``apoc.refactor``: clones nodes, redirects relationships, and renames labels, types and keys.
+
+The type and the ends of a relationship are fixed, so a changed one is replaced by a copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing
+from functools import partial
+from typing import Final
+
+from cluster_core.cypher.functions.elements import id_of
+from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
+from cluster_core.cypher.procedures.apoc.refactor import relationships_of
+from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.procedures.survey import sampled
+from cluster_core.cypher.store import Index, Of, Search
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
+from cluster_core.scan.plan import Comparison
+
+__all__ = ["TABLE"]
+
+
+async def _id(call: Invocation, element: Element) -> Datum:
+    ends = (element.source, element.target) if isinstance(element, Relationship) else ()
+    await call.load([element, *ends])
+    return id_of(call.functions, element)
+
+
+async def _replace(
+    call: Invocation, old: Relationship, type_: str, source: Node, target: Node
+) -> Relationship:
+    properties = await storable(call, old.current_properties())
+    new = call.store.create_relationship(type_, source, target, properties)
+    await call.store.delete([old])
+    return new
+
+
+async def _redirect(part: str, call: Invocation, old: Datum, value: Datum, *_: Datum) -> Records:
+    """Replace one ``part`` of a relationship, or invert it."""
+    if old is None or (value is None and part != "direction"):
+        return []
+    parts = {"type_": old.type, "source": old.source, "target": old.target}
+    parts |= {"source": old.target, "target": old.source} if part == "direction" else {part: value}
+    return [[await _id(call, old), await _replace(call, old, **parts), None]]
+
+
+async def _clone(call: Invocation, nodes: Datum, with_relationships: Datum, skip: Datum) -> Pages:
+    store, skipped = call.store, set(strings(skip, "skipProperties"))
+    for node in await elements_of(call, "nodes", nodes):
+        kept = {key: it for key, it in node.current_properties().items() if key not in skipped}
+        clone = store.create_node(node.current_labels(), await storable(call, kept))
+        for old in await relationships_of(call, [node]) if with_relationships else ():
+            source, target = (clone if end == node else end for end in (old.source, old.target))
+            properties = await storable(call, old.current_properties())
+            store.create_relationship(old.type, source, target, properties)
+        yield [[await _id(call, node), clone, None]]
+
+
+async def _relabel(call: Invocation, node: Datum, old: str, new: str) -> None:
+    call.store.set_labels(node, add=[new], remove={old} - {new})
+
+
+async def _retype(call: Invocation, relationship: Datum, _old: str, new: str) -> None:
+    await _replace(call, relationship, new, relationship.source, relationship.target)
+
+
+async def _rekey(call: Invocation, element: Datum, old: str, new: str) -> None:
+    value = element.current_properties()[old]
+    call.store.set_properties(element, await storable(call, {old: None, new: value}))
+
+
+def _has(element: Datum, name: str, is_key: bool) -> bool:
+    if is_key:
+        return name in element.current_properties()
+    return name in element.current_labels() if type(element) is Node else name == element.type
+
+
+async def _rename(
+    of: Of,
+    change: Callable[[Invocation, Datum, str, str], Awaitable[None]],
+    call: Invocation,
+    *arguments: Datum,
+) -> Records:
+    """All changes are one batch in the caller's transaction, so the options have no effect."""
+    old, new, given = present(arguments[0], "the old name"), arguments[1], arguments[2]
+    present(new, "the new name")
+    begin_s, is_key = call.store.steady_s(), change is _rekey
+    elements = list(dict.fromkeys(await elements_of(call, of, given)))
+    if not given:
+        search = Search(of, (), Comparison(old, "exists")) if is_key else Search(of, (old,))
+        async with aclosing(sampled(call, search)) as pages:
+            async for page in pages:
+                call.keep(ELEMENT_BYTES * len(page))
+                elements += page
+    total = 0
+    for element in elements:
+        await call.spend(10)
+        if _has(element, old, is_key):
+            await change(call, element, old, new)
+            total += 1
+
+    def mentions(index: Index) -> bool:
+        names = index.properties if is_key else index.labels
+        return index.for_relationships == (of == "edges") and old in names
+
+    def summary(count: int) -> dict[str, Datum]:
+        return {"total": count, "committed": count, "failed": 0, "errors": {}}
+
+    left = list(filter(mentions, await call.store.indexes()))
+    counts = 1, total, int(call.store.steady_s() - begin_s), total, 0, 0, 0
+    names = ([it.name for it in left if it.is_constraint == kind] for kind in (True, False))
+    return [[*counts, {}, summary(1), summary(total), *names]]
+
+
+_S, _L, _M = Kind.STRING, Kind.LIST, Kind.MAP
+_RENAMED: Final = {
+    **dict.fromkeys(("batches", "total", "timeTaken", "committedOperations"), Kind.INTEGER),
+    **dict.fromkeys(("failedOperations", "failedBatches", "retries"), Kind.INTEGER),
+    **dict.fromkeys(("errorMessages", "batch", "operations"), _M),
+    **dict.fromkeys(("constraints", "indexes"), _L),
+}
+_RENAMES: Final[tuple[tuple[str, str, Of, Callable[..., Awaitable[None]], str], ...]] = (
+    ("label", "Label", "nodes", _relabel, "a label"),
+    ("type", "Type", "edges", _retype, "a relationship type"),
+    ("nodeProperty", "Name", "nodes", _rekey, "a property of nodes"),
+    ("typeProperty", "Name", "edges", _rekey, "a property of relationships"),
+)
+
+
+def _outcome(kind: Kind) -> dict[str, Kind]:
+    return {"input": Kind.INTEGER | _S, "output": kind, "error": _S}
+
+
+TABLE: Final = (
+    built_in(
+        "apoc.refactor.cloneNodes",
+        {"nodes": _L, "withRelationships": Kind.BOOLEAN, "skipProperties": _L},
+        _outcome(Kind.NODE),
+        _clone,
+        "Copies nodes, and optionally their relationships.",
+        *(False, []),
+        writes=True,
+    ),
+    *(
+        built_in(
+            f"apoc.refactor.{name}",
+            {"rel": Kind.RELATIONSHIP, **takes},
+            _outcome(Kind.RELATIONSHIP),
+            partial(_redirect, part),
+            f"Replaces a relationship by one with another {part.rstrip('_')}.",
+            *([{}] if "config" in takes else []),
+            writes=True,
+        )
+        for name, takes, part in (
+            ("setType", {"newType": _S}, "type_"),
+            ("from", {"newNode": Kind.NODE, "config": _M}, "source"),
+            ("to", {"endNode": Kind.NODE, "config": _M}, "target"),
+            ("invert", {"config": _M}, "direction"),
+        )
+    ),
+    *(
+        built_in(
+            f"apoc.refactor.rename.{name}",
+            {f"old{noun}": _S, f"new{noun}": _S, "nodes" if of == "nodes" else "rels": _L}
+            | ({} if name == "label" else {"config": _M}),
+            _RENAMED,
+            partial(_rename, of, change),
+            f"Renames {what}, in the given elements or else in all.",
+            *([[]] if name == "label" else [[], {}]),
+            writes=True,
+        )
+        for name, noun, of, change, what in _RENAMES
+    ),
+)
