@@ -43,7 +43,6 @@ _RESULTS: Final = {
     "EXISTS": Kind.BOOLEAN,
     "COUNT": Kind.INTEGER,
     "COLLECT": Kind.LIST,
-    "FIRST": Kind.PATH,
 }
 _ALWAYS: Final[dict[type, Kind]] = {
     **dict.fromkeys((expressions.ListOf, expressions.Slice, expressions.Comprehension), Kind.LIST),
@@ -68,6 +67,8 @@ def kind(expression: Expression, info: StatementInfo) -> Kind:
             return _RESULTS.get(expression.operator, Kind.BOOLEAN)
         case expressions.Call():
             return (FUNCTIONS.get(expression.name) or AGGREGATES[expression.name]).gives
+        case Nested("FIRST", query):
+            return info.kinds[next(iter(query.columns.values()))]
         case Nested():
             return _RESULTS[expression.kind]
     return _ALWAYS.get(type(expression), Kind.ANY)

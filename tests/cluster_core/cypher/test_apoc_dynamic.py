@@ -58,6 +58,8 @@ async def test_statements_get_parameters_as_variables_and_return_maps(town):
         "RETURN apoc.cypher.runFirstColumnSingle('MATCH (n:No) RETURN n', null)": None,
         "CALL apoc.cypher.run('CYPHER 5 runtime=slotted RETURN x', {x: 1}) YIELD value"
         " RETURN value": {"x": 1},
+        "RETURN sum(apoc.cypher.runFirstColumnSingle('RETURN p.age', {p: p}))": 36,
+        "WHERE NOT apoc.schema.node.indexExists('Person', ['age']) RETURN p.age": 36,
         "CALL apoc.when(p.age > 40, 'RETURN 1 AS n') YIELD value RETURN value": {},
         "CALL apoc.case([null, 'RETURN 1 AS n', true, 'RETURN 2 AS n']) YIELD value"
         " RETURN value.n": 2,
