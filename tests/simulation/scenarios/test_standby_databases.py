@@ -39,6 +39,14 @@ def test_a_standby_cluster_covers_all_databases(schedule, seed: int) -> None:
     play(seed, in_pair(schedule), config=TWO_PARTITIONS)
 
 
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "schedule", [schedules.follow_changing_databases, schedules.switch_while_a_database_is_behind]
+)
+def test_servers_without_a_replica_of_a_database_serve_and_follow_it(schedule) -> None:
+    play(1, in_pair(schedule), config=TWO_PARTITIONS, nodes=6)
+
+
 def test_a_database_is_followed_although_its_leader_is_late_to_adopt_the_pin(monkeypatch) -> None:
     monkeypatch.setattr(Pins, "look", lambda self: None)
     play(1, in_pair(schedules.follow_a_new_database), config=TWO_PARTITIONS, nodes=1)
