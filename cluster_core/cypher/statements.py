@@ -116,14 +116,14 @@ class Program(Protocol):
 
 
 class Effects(msgspec.Struct, kw_only=True):
-    """Counters of a statement's net changes. An element created and deleted is not counted."""
+    """Counters of a statement's changes: of its net effect, or of its operations."""
 
     nodes_created: int = 0
     nodes_deleted: int = 0
     relationships_created: int = 0
     relationships_deleted: int = 0
     properties_set: int = 0
-    """Properties added, changed or removed on elements that are not deleted."""
+    """Includes removed properties."""
     labels_added: int = 0
     labels_removed: int = 0
     indexes_added: int = 0
@@ -149,6 +149,11 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     timestamp: Timestamp
     """The commit timestamp, or the snapshot's if nothing was committed."""
     effects: Effects = msgspec.field(default_factory=Effects)
+    """The net effect: without unchanged values, or elements that were created and deleted."""
+    operations: Effects = msgspec.field(default_factory=Effects)
+    """Every creation, assignment and deletion, as Neo4j counts them. Removing an absent property
+    or label, or adding a label that is present, is no operation.
+    """
     system_updates: int = 0
     """1 if an administration command changed anything."""
     bound: str | None = None

@@ -390,7 +390,7 @@ class Store(Protocol):
         ...
 
     def batch_counters(self) -> dict[str, int]:
-        """Return the effects of the statement's committed batches, by the name of each counter."""
+        """Return the operations of the statement's committed batches, by counter name."""
         ...
 
     # The client and the server.

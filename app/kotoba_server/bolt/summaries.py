@@ -115,7 +115,7 @@ def summary_of(
         "t_last": 0,
         "db": database,
     }
-    counts = msgspec.structs.asdict(result.effects).items()
+    counts = msgspec.structs.asdict(result.operations).items()
     if counters := {name.replace("_", "-"): count for name, count in counts if count}:
         summary["stats"] = {**counters, "contains-updates": True}
     if result.system_updates:

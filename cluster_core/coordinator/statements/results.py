@@ -120,8 +120,13 @@ class _StoredResult(msgspec.Struct, array_like=True, frozen=True):
 _decode: Final = message_decoder(_StoredResult)
 
 
-def encode_observed(result: CypherResult, read_at: Timestamp = 0) -> bytes | None:
+def encode_observed(result: CypherResult) -> bytes | None:
     """Encode what a client can observe of ``result``. Return None if it is too large."""
+    encoded = _encode_with_rows(result, 0)
+    return encoded and encoded + encode_message(result.operations)
+
+
+def _encode_with_rows(result: CypherResult, read_at: Timestamp) -> bytes | None:
     if len(result.rows) > ROWS_MAX:
         return None
     rows = with_elements(result.rows, _plain, lambda *steps: {_PATH: steps})
@@ -142,14 +147,17 @@ def encode_stored_result(
 
     The rows are left out if they are too large, or if an older server could not decode them.
     """
-    encoded = encode_observed(result, read_at)
+    encoded = _encode_with_rows(result, read_at)
     if encoded is not None and are_points_allowed(result.rows, cluster_version):
         return encoded
     return encode_message(_StoredResult([], [], result.effects, "remembered", read_at))
 
 
 def decode_stored_result(answer: bytes, timestamp: Timestamp) -> CypherResult:
-    """Decode the result of an idempotency record that was committed at ``timestamp``."""
+    """Decode the result of an idempotency record that was committed at ``timestamp``.
+
+    The record has only the net effect, which then stands for the operations too.
+    """
     found = _decode(answer)
     rows = _decode_value(found.rows)
     for element in elements_in(rows):
@@ -160,6 +168,7 @@ def decode_stored_result(answer: bytes, timestamp: Timestamp) -> CypherResult:
         access="write",
         timestamp=found.read_at or timestamp,
         effects=found.effects,
+        operations=found.effects,
         bound=found.bound,
     )
 

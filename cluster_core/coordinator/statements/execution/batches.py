@@ -150,7 +150,7 @@ class Batches:
     async def _end_batch(
         self, batch: Activity, store: SnapshotStore, done: Any, item: TransactionItem | None
     ) -> Any:
-        output, effects = done
+        output, counters = done
         timestamp = store.snapshot_reader.timestamp
         if item is not None:
             deadline = in_ms(max(self._timeout_ms, self._context.limits.timeout_ms))
@@ -159,7 +159,7 @@ class Batches:
         self._activity.committed_batches += 1
         self._activity.committed_changes += len(store.changes.touched)
         self._latest = max(self._latest, timestamp)
-        self._store.add(effects, store.scanned)
+        self._store.add(counters, store.scanned)
         await _attach_records(store, timestamp)
         return output
 

@@ -133,7 +133,7 @@ async def result_of(
 ) -> CypherResult:
     """Load the elements of ``table``, and add the statement's counters."""
     try:
-        effects = await store.finish()
+        counters = await store.finish()
         rows = await store.presented(table.rows)
     except CypherError as error:
         raise error.locate(statement.text) from None
@@ -142,7 +142,8 @@ async def result_of(
         rows=rows,
         access=statement.program.access,
         timestamp=store.snapshot_reader.timestamp or context.clock.latest,
-        effects=effects,
+        effects=counters.effects,
+        operations=counters.operations,
         system_updates=table.system_updates,
         bound=table.bound,
         plan=table.plan,

@@ -45,6 +45,7 @@ from cluster_core.coordinator.statements.results import (
 )
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.writes.constraint_check import check_constraints
+from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
 from cluster_core.coordinator.statements.writes.elements import Elements, is_new
 from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
@@ -125,8 +126,8 @@ class SnapshotStore:
         self._origin = origin
         self._run_inner = run_inner
         self._schema = Schema(context.indexes, context.searches)
-        self._effects = Effects()
-        """Effects of the current statement other than those in the write buffer."""
+        self._counters = Counters()
+        """Changes of the current statement other than those in the write buffer."""
         self._scanned_before = 0
         self._has_eager_constraints = eager_constraints
         self._attach(snapshot_reader)
@@ -404,13 +405,13 @@ class SnapshotStore:
         source, target = self.adopt([element.source, element.target])
         return self.relationship(stored, element.type, source, target)
 
-    def add(self, effects: Effects, scanned: int) -> None:
+    def add(self, counters: Counters, scanned: int) -> None:
         """Add the counters of an inner transaction."""
-        self._effects.add(effects)
+        self._counters.add(counters)
         self._scanned_before += scanned
 
     def batch_counters(self) -> dict[str, int]:
-        return asdict(self._effects)
+        return asdict(self._counters.operations)
 
     def deployment(self) -> Deployment:
         return self._context.deployment
@@ -458,32 +459,35 @@ class SnapshotStore:
             raise InvalidRequest("the creation of an index cannot be replayed")
         self._begin_unrepeatable()
         existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
-        is_new = existing is None
-        self._effects.constraints_added += is_new and index.is_constraint
-        self._effects.indexes_added += is_new and not index.is_constraint
+        if existing is None:
+            self._counters.add_lasting(
+                Effects(constraints_added=1) if index.is_constraint else Effects(indexes_added=1)
+            )
         return existing
 
     async def drop_index(self, index: Index) -> bool:
         self._begin_unrepeatable()
         was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
-        self._effects.constraints_removed += was_there and index.is_constraint
-        self._effects.indexes_removed += was_there and not index.is_constraint
+        if was_there:
+            self._counters.add_lasting(
+                Effects(constraints_removed=1) if index.is_constraint else Effects(indexes_removed=1)
+            )
         return was_there
 
     # The end of a statement.
 
-    async def finish(self) -> Effects:
-        """End a statement and return its effects. Raises StillConnected or a constraint's error."""
-        if self._deletion is not None:
-            self._effects.relationships_deleted += await self._deletion.finish()
-        effects, self._effects = self._effects, Effects()
+    async def finish(self) -> Counters:
+        """End a statement and count its changes. Raises StillConnected or a constraint's error."""
+        if self._deletion is not None and (unlisted := await self._deletion.finish()):
+            self._counters.add_lasting(Effects(relationships_deleted=unlisted))
+        counters, self._counters = self._counters, Counters()
         if self.changes.touched:
             if ends := self.cids.unread_ends():
                 await self.load(ends)
             if self._has_eager_constraints:
                 await self._check_constraints()
-            effects.add(await self.changes.take_effects())
-        return effects
+            await self.changes.count_into(counters)
+        return counters
 
     async def _check_constraints(self) -> None:
         reader, catalog, changed = (

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import EntityId
 from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes
+from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.elements import (
     Elements,
     identity_of,
@@ -100,6 +101,8 @@ class WriteBuffer:
         """The state of each element before the current statement changed it, or None if it is
         new.
         """
+        self._operations = Effects()
+        """The operations of the current statement."""
         self._valid_names: set[str] = set()
         self._valid_labels: dict[tuple[str, ...], tuple[str, ...]] = {}
         self._from: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
@@ -114,8 +117,11 @@ class WriteBuffer:
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
         checked = self._checked_labels(tuple(labels))
-        node = Node(self._new_id(), checked, self._admitted(properties))
+        node = Node(self._new_id(), checked, admitted := self._admitted(properties))
         self._touch(node, is_created=True)
+        self._operations.nodes_created += 1
+        self._operations.labels_added += len(checked)
+        self._operations.properties_set += len(admitted)
         return self._elements.keep_node(node)
 
     def create_relationship(
@@ -129,6 +135,8 @@ class WriteBuffer:
         admitted = self._admitted(properties) if properties else {}
         made = Relationship(self._new_id(), type, source, target, admitted)
         self._touch(made, is_created=True)
+        self._operations.relationships_created += 1
+        self._operations.properties_set += len(admitted)
         self._from.setdefault(source.id, {}).setdefault(target.id, []).append(made)
         self._to.setdefault(target.id, {}).setdefault(source.id, []).append(made)
         return self._elements.keep_relationship(made)
@@ -150,12 +158,21 @@ class WriteBuffer:
             updated = self._admitted(properties if replace else {**current, **properties})
         self._touch(element)
         element.properties = updated
+        if replace or not properties.keys() <= updated.keys():
+            assigned, removed = properties.keys() & updated.keys(), current.keys() - updated.keys()
+            self._operations.properties_set += len(assigned) + len(removed)
+        else:
+            self._operations.properties_set += len(properties)
         return not is_routine
 
     def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:
-        labels = self._checked_labels(tuple({*node.current_labels(), *add}.difference(remove)))
+        current = set(node.current_labels())
+        updated = current.union(add).difference(remove)
+        labels = self._checked_labels(tuple(updated))
         self._touch(node)
         node.labels = labels
+        self._operations.labels_added += len(updated - current)
+        self._operations.labels_removed += len(current - updated)
 
     def delete(self, element: Element, *, detached: bool = False) -> None:
         if element.deleted:
@@ -166,6 +183,10 @@ class WriteBuffer:
                 self._detach(element)
         self._touch(element)
         element.deleted = True
+        if isinstance(element, Node):
+            self._operations.nodes_deleted += 1
+        else:
+            self._operations.relationships_deleted += 1
 
     def _new_id(self) -> EntityId:
         """Return a temporary id, which differs in length from a stored entity's id."""
@@ -293,15 +314,14 @@ class WriteBuffer:
         changed = map(self.touched.__getitem__, self._before)
         return [one for one in changed if not one.deleted]
 
-    async def take_effects(self) -> Effects:
-        """Return the effects of the changes since the last call."""
-        effects = Effects()
+    async def count_into(self, counters: Counters) -> None:
+        """Add the changes since the last call to ``counters``."""
         for number, (identity, before) in enumerate(self._before.items(), 1):
-            _count(effects, self.touched[identity], before)
+            _count(counters.effects, self.touched[identity], before)
             if number % CHUNK == 0:
                 await asyncio.sleep(0)
-        self._before = {}
-        return effects
+        counters.operations.add(self._operations)
+        self._before, self._operations = {}, Effects()
 
 
 def _count(effects: Effects, element: Element, before: _State | None) -> None:
