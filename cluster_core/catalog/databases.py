@@ -95,6 +95,9 @@ LISTING_WAIT_S: Final = 1.0
 class DatabaseNotFound(NotFound):
     """Bolt has a status code for this, as for :class:`DatabaseExists`."""
 
+    database = ""
+    """The name, unless the message already has Neo4j's words."""
+
 
 class DatabaseExists(AlreadyExists):
     pass
@@ -475,7 +478,9 @@ def _folded(name: str) -> str:
 
 
 def not_found(name: str) -> NotFound:
-    return DatabaseNotFound(f"there is no database `{name[:63]}`")
+    error = DatabaseNotFound(f"there is no database `{name[:63]}`")
+    error.database = name[:63]
+    return error
 
 
 def _exists(info: DatabaseInfo) -> KotobaError:

@@ -30,6 +30,7 @@ class AdministrationProgram:
     """A prepared command. ``prepare`` compiles the query for its arguments."""
 
     reads_files = in_transactions = is_autonomous = False
+    columns = ()
 
     def __init__(
         self, command: Administration, mode: str, prepare: Callable[[Query], Program]

@@ -138,6 +138,7 @@ class _QueryProgram:
         self.limits = limits
         self._mode = mode
         self._query, self._info = bind_statement(query)
+        self.columns = tuple(self._query.columns)
         self.review = review(query, self._info, text)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
@@ -165,7 +166,7 @@ class _QueryProgram:
         *,
         stream: bool = False,
     ) -> Table:
-        columns = list(self._query.columns)
+        columns = list(self.columns)
         if self._mode == "explain":
             stats = await self._statistics(store)
             plan = await self._plan(stats)
@@ -256,13 +257,14 @@ class _QueryProgram:
     def _require(self, parameters: Mapping[str, Datum]) -> None:
         for name, offset in self._info.parameters.items():
             if name not in parameters:
+                missing = ", ".join(key for key in self._info.parameters if key not in parameters)
                 raise CypherError(
                     "ParameterMissing",
                     "MissingParameter",
                     f"the parameter ${name} was not given",
                     phase=COMPILE_TIME,
                     offset=offset,
-                )
+                ).worded(f"Expected parameter(s): {missing:.256}")
 
     async def _statistics(self, store: Store) -> GraphStatistics | None:
         may_be_cached = self._info.graphs > 0 and not self._query.writes

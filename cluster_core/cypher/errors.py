@@ -24,6 +24,7 @@ __all__ = [
     "SchemaFault",
     "StatementTimedOut",
     "StillConnected",
+    "UnsupportedCommand",
     "ValidationFailed",
     "argument_error",
     "arithmetic_error",
@@ -58,6 +59,8 @@ class CypherError(InvalidRequest):
     """
 
     title = "The statement is not valid"
+    wording = ""
+    """Neo4j's words for this error, if programs search for them. Bolt's message starts so."""
 
     def __init__(
         self,
@@ -79,6 +82,11 @@ class CypherError(InvalidRequest):
         """Set the offset, unless an inner expression has already set it, and return this error."""
         if self.offset is None:
             self.offset = offset
+        return self
+
+    def worded(self, wording: str) -> Self:
+        """Set :attr:`wording`, and return this error."""
+        self.wording = wording
         return self
 
     def detached(self) -> Self:
@@ -160,6 +168,17 @@ class NeedsImplicitTransaction(InvalidRequest):
 
 class StatementTimedOut(OutcomeUnknown):
     """A statement that writes timed out before any commit was attempted, so it had no effect."""
+
+
+class UnsupportedCommand(CypherError):
+    """An administration command of Neo4j that has no equivalent. Programs then do without it."""
+
+    wording = "Unsupported administration command"
+
+    def __init__(self, message: str, offset: int) -> None:
+        super().__init__(
+            "SyntaxError", "UnsupportedFeature", message, phase=COMPILE_TIME, offset=offset
+        )
 
 
 def syntax_error(reason: str, message: str, offset: int | None = None) -> CypherError:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
+from itertools import islice
 from math import isfinite
 from typing import Final
 
@@ -64,4 +65,7 @@ def stored(value: Datum) -> Value:
     unfit = next(item for item in items if type(item) is list or problem_of(item))
     what = str(unfit) if type(unfit) is float else str(kind_of(unfit))
     message = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
-    raise type_error(message, "InvalidPropertyType")
+    wording = "Property values can only be of primitive types or arrays thereof."
+    if type(unfit) is dict:
+        wording += f" Encountered: Map{{{', '.join(f'{key:.40}' for key in islice(unfit, 5))}}}."
+    raise type_error(message, "InvalidPropertyType").worded(wording)

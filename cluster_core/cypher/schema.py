@@ -23,6 +23,7 @@ class SchemaProgram:
 
     reads_files = False
     in_transactions = is_autonomous = False
+    columns = ()
 
     def __init__(
         self, command: CreateIndex | DropIndex, mode: str, prepare: Callable[[Query], Program]

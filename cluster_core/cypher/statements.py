@@ -84,6 +84,11 @@ class Program(Protocol):
     def requirements(self) -> Requirements: ...
 
     @property
+    def columns(self) -> Sequence[str]:
+        """The columns of a query. Those of a command are known only from its result."""
+        ...
+
+    @property
     def in_transactions(self) -> bool:
         """True if it has ``CALL { … } IN TRANSACTIONS``, and so commits by itself."""
         ...

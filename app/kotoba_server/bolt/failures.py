@@ -16,6 +16,7 @@ from cluster_core.cypher.errors import (
     ProcedureCallFailed,
     SchemaError,
     StatementTimedOut,
+    UnsupportedCommand,
 )
 from cluster_core.errors import (
     AlreadyExists,
@@ -116,6 +117,7 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     Forbidden: _Code("ClientError.Security.Forbidden", _RULE),
     PasswordChangeRequired: _Code("ClientError.Security.CredentialsExpired", _RULE),
     LoginThrottled: _Code("ClientError.Security.AuthenticationRateLimit", _RULE),
+    UnsupportedCommand: _Code("ClientError.Statement.UnsupportedAdministrationCommand", _RULE),
     WriteInReadMode: _Code("ClientError.Statement.AccessMode", _RULE),
     DatabaseNotFound: _Code("ClientError.Database.DatabaseNotFound", _RULE),
     DatabaseExists: _Code("ClientError.Database.ExistingDatabaseFound", _RULE),
@@ -140,6 +142,14 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
 }
 
 
+_WORDINGS: Final = {
+    ("SyntaxError", "UnexpectedSyntax"): "Invalid input",
+    ("SyntaxError", "InvalidUnicodeCharacter"): "Invalid input",
+    ("SyntaxError", "InvalidArgumentType"): "Type mismatch",
+}
+"""The wording of a CypherError without one of its own, by its type and reason."""
+
+
 def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[str, Any]:
     """Build the metadata of a FAILURE message. Its ``kotoba`` key holds the HTTP API's problem.
 
@@ -149,6 +159,8 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
     message = problem["detail"]
     if isinstance(error, AlreadyExists) and "existing" in error.extra:
         message = _unique_violation(error.extra)
+    if wording := _wording(error):
+        message = f"{wording}{' ' if wording.endswith('.') else ': '}{message}"
     if code is _MAYBE_COMMITTED and "committed" not in error.extra:  # else it has the count
         message = f"It is not known whether this was committed: {message}"
     if "line" in (place := problem.get("cypher", {})):
@@ -164,6 +176,17 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
         "diagnostic_record": {"_classification": classification},
         **said,
     }
+
+
+def _wording(error: KotobaError) -> str:
+    """Return the words by which programs know Neo4j's error. They precede our own message."""
+    if isinstance(error, CypherError):
+        return error.wording or _WORDINGS.get((error.type, error.reason), "")
+    if isinstance(error, DatabaseNotFound) and error.database:
+        return f"Database does not exist. Database name: '{error.database}'"
+    if isinstance(error, Unauthorized):
+        return "The client is unauthorized due to authentication failure."
+    return ""
 
 
 def _unique_violation(fields: dict[str, Any]) -> str:
@@ -183,7 +206,7 @@ def _code_of(error: KotobaError, *, commits: bool) -> _Code:
         return _Code(f"{blame}.Schema.{error.fault}", _RULE)
     if isinstance(error, ProcedureCallFailed):
         return _Code("ClientError.Procedure.ProcedureCallFailed", _DATA)
-    if isinstance(error, CypherError):
+    if isinstance(error, CypherError) and not isinstance(error, UnsupportedCommand):
         return _OF_STATEMENTS[error.type]
     if error.extra.get("name") == "timeout_ms":  # the transaction was open for too long
         return _OF_CLASSES[OutcomeUnknown]

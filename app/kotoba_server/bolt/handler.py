@@ -9,13 +9,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from math import inf
-from secrets import token_hex
+from secrets import randbits
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
+from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.consistency import METADATA_KEY, Isolation, isolation_of
@@ -31,7 +32,7 @@ from kotoba_server.bolt.messages import (
     success,
 )
 from kotoba_server.bolt.packstream import Structure, pack, unpack
-from kotoba_server.bolt.results import OpenResult, scalar_records
+from kotoba_server.bolt.results import FailedResult, OpenResult, scalar_records
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
     NotificationFilter,
@@ -131,7 +132,7 @@ class BoltHandler:
         self._has_committed = False
         """True if the streaming statement has committed. No later error may suggest otherwise."""
         self._cancel_scope = CancelScope(partial(Interrupted, "The client cancelled the statement"))
-        self._connection_id = f"bolt-{token_hex(4)}"
+        self._connection_id = f"bolt-{randbits(31)}"
         self._client: ClientInfo | None = None
 
     async def answer(self, data: bytes) -> None:
@@ -345,18 +346,28 @@ class BoltHandler:
         )
         needs = statement.program.requirements
         database = needs.database_in(self._session_database)
-        result = await self._execute(statement, database, run.options)
+        try:
+            result = await self._execute(statement, database, run.options)
+        except CypherError as error:
+            program = statement.program
+            if error.phase != RUNTIME or program.access != "read" or not program.columns:
+                raise
+            return self._open(FailedResult(error.detached()), program.columns, 0)
         assert not result.truncated
         bookmark = bookmark_of(result.session) if self._transaction is None else None
         self._has_committed = self._commits and self._transaction is None
         database = SYSTEM_DATABASE if needs.command else database
-        number = self.session.open(OpenResult(result, bookmark, self._claim.hand_over(), database))
-        took_ms = round(result.elapsed_ms)
+        opened = OpenResult(result, bookmark, self._claim.hand_over(), database)
+        return self._open(opened, result.columns, result.elapsed_ms)
+
+    def _open(
+        self, result: OpenResult | FailedResult, columns: Sequence[str], elapsed_ms: float
+    ) -> bytes:
         return success(
             {
-                "fields": list(result.columns),
-                "t_first": took_ms,
-                "qid": number,
+                "fields": list(columns),
+                "t_first": round(elapsed_ms),
+                "qid": self.session.open(result),
                 "db": self._session_database,
             }
         )
@@ -412,6 +423,8 @@ class BoltHandler:
         if not self._has_committed:
             self._check()
         result, left = self.session.result(wanted.qid), wanted.n
+        if isinstance(result, FailedResult):
+            raise result.error.detached()
         # DISCARD of all rows stops a statement, unless the summary must have its whole profile.
         if sends or left != -1 or result.part.plan is not None:
             while left and not result.is_exhausted:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from itertools import chain, repeat
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cluster_core.common.activity import DATABASE
 from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
@@ -14,10 +14,11 @@ from kotoba_server.bolt.packstream import list_head, pack_scalars
 from kotoba_server.gateway.rendering.row_chunks import Column
 
 if TYPE_CHECKING:
+    from cluster_core.cypher.errors import CypherError
     from cluster_core.cypher.statements import CypherResult
     from kotoba_server.gateway.parsing.parameter_memory import Claim
 
-__all__ = ["OpenResult", "scalar_records"]
+__all__ = ["FailedResult", "OpenResult", "scalar_records"]
 
 _CHUNK_SIZE: Final = struct.Struct(">H")
 
@@ -67,6 +68,18 @@ class OpenResult:
             self._claim.close()
         if self.part.rest is not None:
             self.part.rest.close()
+
+
+class FailedResult(NamedTuple):
+    """The result of a read that has failed at run time.
+
+    Neo4j evaluates a read only when its rows are pulled, so programs expect the error then.
+    """
+
+    error: CypherError
+
+    def close(self) -> None:
+        """Do nothing: the statement has ended, and so has its transaction."""
 
 
 def scalar_records(columns: list[Column], count: int) -> bytes:

@@ -38,7 +38,7 @@ from kotoba_server.bolt.messages import (
     Run,
     Telemetry,
 )
-from kotoba_server.bolt.results import OpenResult
+from kotoba_server.bolt.results import FailedResult, OpenResult
 
 __all__ = ["OPEN_RESULTS_MAX", "Session", "State"]
 
@@ -99,7 +99,7 @@ class Session:
         """True if requests are ignored until RESET."""
         self._resets = 0
         """RESET messages that are queued."""
-        self._results: dict[int, OpenResult] = {}
+        self._results: dict[int, OpenResult | FailedResult] = {}
         self._last = -1
 
     @property
@@ -144,13 +144,13 @@ class Session:
                 self._results.popitem()[1].close()
             self._last = -1
 
-    def open(self, result: OpenResult) -> int:
+    def open(self, result: OpenResult | FailedResult) -> int:
         """Keep a statement's result until it is closed, and return its query id."""
         self._last += 1
         self._results[self._last] = result
         return self._last
 
-    def result(self, qid: int) -> OpenResult:
+    def result(self, qid: int) -> OpenResult | FailedResult:
         """Return a result; -1 means the latest. Raises Violation if it is not open."""
         number = self._last if qid == -1 else qid
         if number not in self._results:

@@ -55,6 +55,9 @@ def _procedure(call: CallProcedure) -> Procedure:
         message = f"there is no procedure {call.name}(){hint}"
         raise CypherError(
             "ProcedureError", "ProcedureNotFound", message, phase=COMPILE_TIME, offset=call.start
+        ).worded(
+            f"There is no procedure with the name `{call.name:.256}` registered for this database "
+            "instance"
         )
     return PROCEDURES[call.name]
 

@@ -91,9 +91,9 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
         hint = advice_on(call.name) or suggestion(call.name, [*FUNCTIONS, *AGGREGATES])
         if call.name in map(str.lower, PROCEDURES):
             hint = ": it is a procedure, so use CALL … YIELD"
-        raise syntax_error(
-            "UnknownFunction", f"there is no function {call.name}(){hint}", call.start
-        )
+        message = f"there is no function {call.name}(){hint}"
+        error = syntax_error("UnknownFunction", message, call.start)
+        raise error.worded(f"Unknown function '{call.spelling:.256}'")
     if call.distinct:
         message = f"DISTINCT needs an aggregate function, and {function.name}() is not one"
         raise syntax_error("InvalidAggregation", message, call.start)

@@ -98,7 +98,8 @@ class Scope:
         if index is None:
             hint = suggestion(variable.name, list(self.visible()))
             message = f"`{variable.name}` is not defined{hint}"
-            raise syntax_error("UndefinedVariable", message, variable.start)
+            error = syntax_error("UndefinedVariable", message, variable.start)
+            raise error.worded(f"Variable `{variable.name:.256}` not defined")
         self.info.uses.append(index)
         return Slot(index, start=variable.start, end=variable.end)
 

@@ -11,6 +11,7 @@ from functools import partial
 from itertools import product
 from typing import Final, TypeAlias
 
+from cluster_core.cypher.errors import UnsupportedCommand
 from cluster_core.cypher.parser.clauses import Administration
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, MapOf, Parameter
@@ -35,12 +36,16 @@ def administration_command(parser: ExpressionParser) -> Administration | None:
         if keys[count] == "=":
             continue
         if words in _REFUSED:
-            raise parser.unsupported(_REFUSED[words])
+            raise _unsupported(parser, _REFUSED[words])
         if words in _COMMANDS:
             name, read = _COMMANDS[words]
             parser.expect(*words)
             return parser.placed(Administration(name, read(parser)), start)
     return None
+
+
+def _unsupported(parser: TokenStream, message: str) -> UnsupportedCommand:
+    return UnsupportedCommand(message, parser.token.start)
 
 
 # Names.
@@ -111,7 +116,7 @@ def _change_required(parser: TokenStream) -> _Arguments:
 def _user_setting(parser: TokenStream) -> _Arguments:
     """Parse what follows ``SET``."""
     if parser.key in ("ENCRYPTED", "AUTH"):
-        raise parser.unsupported(_ONLY_PASSWORDS)
+        raise _unsupported(parser, _ONLY_PASSWORDS)
     if parser.accept("PASSWORD", "CHANGE"):
         return _change_required(parser)
     if parser.accept("PASSWORD") or parser.accept("PLAINTEXT", "PASSWORD"):
@@ -150,7 +155,7 @@ def _alter_user(parser: TokenStream) -> _Arguments:
     parser.is_secret = True
     arguments = _existing(parser)
     if parser.sees("REMOVE", "AUTH") or parser.sees("REMOVE", "ALL"):
-        raise parser.unsupported(_ONLY_PASSWORDS)
+        raise _unsupported(parser, _ONLY_PASSWORDS)
     removes_home = parser.accept("REMOVE", "HOME", "DATABASE")
     if not removes_home and parser.key != "SET":
         raise parser.unexpected("`SET` or `REMOVE HOME DATABASE`")
@@ -172,7 +177,7 @@ def _create_role(parser: TokenStream, *, replace: bool = False) -> _Arguments:
 
 def _assignment(parser: TokenStream, preposition: str) -> _Arguments:
     if parser.sees("MANAGEMENT", "ON"):
-        raise parser.unsupported(_TOO_FINE)
+        raise _unsupported(parser, _TOO_FINE)
     roles = _names(parser)
     parser.expect(preposition)
     return {"roles": roles, "users": _names(parser)}
@@ -206,7 +211,7 @@ _PRIVILEGES: Final[dict[tuple[str, str], tuple[str, ...]]] = {
 
 
 def _privilege(parser: TokenStream, preposition: str) -> _Arguments:
-    too_fine, words = parser.unsupported(_TOO_FINE), []
+    too_fine, words = _unsupported(parser, _TOO_FINE), []
     while parser.key not in ("ON", END):
         words.append(parser.take().key)
     if not parser.accept("ON"):
@@ -226,7 +231,7 @@ def _privilege(parser: TokenStream, preposition: str) -> _Arguments:
     ):
         parser.accept("(", "*", ")")
     if parser.key.removesuffix("S") in ("ELEMENT", "NODE", "RELATIONSHIP", "FOR"):
-        raise parser.unsupported(_TOO_FINE)
+        raise _unsupported(parser, _TOO_FINE)
     parser.expect(preposition)
     return arguments | {"roles": _names(parser)}
 
@@ -246,7 +251,7 @@ def _waiting(parser: TokenStream) -> _Arguments:
 def _create_database(parser: ExpressionParser, *, replace: bool = False) -> _Arguments:
     arguments = _created(parser, _database(parser), replace=replace)
     if parser.key == "TOPOLOGY":
-        raise parser.unsupported("every database has the cluster's replication factor")
+        raise _unsupported(parser, "every database has the cluster's replication factor")
     arguments["options"] = MapOf([], [])
     if parser.accept("OPTIONS"):
         if parser.key not in ("{", PARAMETER):
@@ -260,7 +265,7 @@ def _drop_database(parser: TokenStream) -> _Arguments:
     for words in (("RESTRICT",), ("CASCADE", "ALIAS"), ("CASCADE", "ALIASES")):
         parser.accept(*words)  # there are no aliases
     if parser.key == "DUMP":
-        raise parser.unsupported("DUMP DATA is not supported: take a backup before the drop")
+        raise _unsupported(parser, "DUMP DATA is not supported: take a backup before the drop")
     parser.accept("DESTROY", "DATA")
     return arguments | _waiting(parser)
 

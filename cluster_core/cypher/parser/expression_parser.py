@@ -194,7 +194,8 @@ class ExpressionParser(PatternParser):
         return self._call() if self.keys[end] == "(" else self.variable()
 
     def _call(self) -> Expression:
-        name = ".".join(self.separated(self.name, ".")).lower()
+        spelling = ".".join(self.separated(self.name, "."))
+        name = spelling.lower()
         self.expect("(")
         if name == "count":
             if self.accept("*", ")"):
@@ -209,7 +210,7 @@ class ExpressionParser(PatternParser):
         is_quantifier = self.sees("ALL", "(") and self.keys[self.position + 3] == "IN"
         if not (distinct or is_quantifier):
             self._accept_keyword("ALL")
-        return expressions.Call(name, self.until(")", self.expression), distinct)
+        return expressions.Call(name, self.until(")", self.expression), distinct, spelling=spelling)
 
     def _accept_keyword(self, key: str) -> bool:
         """Consume a keyword that precedes an argument, but not a variable of the same name."""

@@ -255,6 +255,8 @@ class Call(Expression):
     """In lower case."""
     arguments: list[Expression]
     distinct: bool = False
+    spelling: str = field(default="", compare=False, repr=False, kw_only=True)
+    """The name as the statement has it."""
 
 
 @dataclass(slots=True)

@@ -53,7 +53,8 @@ class _Parser(ExpressionParser):
         self._use = use_clause(self)
         body = administration_command(self) or schema_command(self) or self.query()
         if self.accept(";") and self.key != END:
-            raise self.refusal("send one statement at a time")
+            error = self.refusal("send one statement at a time")
+            raise error.worded("Expected exactly one statement per query")
         if self.key != END:
             raise self.unexpected("a clause or the end")
         return Statement(body, mode, self._use, self._inner_use)

@@ -125,9 +125,11 @@ class TokenStream:
         token = self.token
         if self.is_secret or password_offset(self.text[: token.end]) is not None:
             return self.refusal(f"expected {wanted}")
-        found = "the end" if token.key == END else f"`{self.text[token.start : token.end][:40]}`"
+        text = self.text[token.start : token.end][:40]
+        found = "the end" if token.key == END else f"`{text}`"
         advice = advice_at(self.keys, self.position)
-        return self.refusal(f"expected {wanted}, but found {found}{advice}")
+        error = self.refusal(f"expected {wanted}, but found {found}{advice}")
+        return error.worded(f"Invalid input '{text}'")
 
     def refusal(self, message: str, reason: str = "UnexpectedSyntax") -> CypherError:
         return syntax_error(reason, message, self.token.start)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import closing
+
 import pytest
 import pytest_asyncio
 from neo4j import AsyncGraphDatabase, Query
 from neo4j.exceptions import ConstraintError, Neo4jError
 
 from cluster_core.errors import KotobaError
+from tests.app.bolt.wire import ALL, BEGIN, COMMIT, DISCARD, RUN, Wire, greeting, handshake
 from tests.fuzz.runs import serving
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -25,6 +29,7 @@ INDEX_EXISTS = "ClientError.Schema.IndexAlreadyExists"
 CONSTRAINT_EXISTS = "ClientError.Schema.ConstraintAlreadyExists"
 INDEX_DROP_FAILED = "DatabaseError.Schema.IndexDropFailed"
 SYNTAX = "ClientError.Statement.SyntaxError"
+UNSUPPORTED = "ClientError.Statement.UnsupportedAdministrationCommand"
 ENDLESS = "UNWIND range(1, 4000000000) AS j WITH count(j % 7) AS n"
 
 
@@ -99,6 +104,75 @@ async def test_an_error_has_the_neo4j_code_and_message(session, statement, code,
         await run(transaction, statement)
     assert raised.value.code == f"Neo.{code}"
     assert fragment in raised.value.message
+
+
+@pytest.mark.parametrize(
+    ("statement", "code", "wording"),
+    [
+        ("Invalid Cypher", SYNTAX, "Invalid input 'Invalid': "),
+        ("RETURN 'open", SYNTAX, "Invalid input: "),
+        ("RETURN 1; RETURN 2", SYNTAX, "Expected exactly one statement per query"),
+        ("RETURN my.noSuch()", SYNTAX, "Unknown function 'my.noSuch'"),
+        ("RETURN x", SYNTAX, "Variable `x` not defined"),
+        ("RETURN toUpper(1)", SYNTAX, "Type mismatch"),
+        (
+            "CALL my.noSuch()",
+            "ClientError.Procedure.ProcedureNotFound",
+            "There is no procedure with the name `my.noSuch` registered for this database instance",
+        ),
+        ("RETURN $a, $b", "ClientError.Statement.ParameterMissing", "Expected parameter(s): a, b"),
+        (
+            "CREATE ({a: {}})",
+            "ClientError.Statement.TypeError",
+            "Property values can only be of primitive types or arrays thereof. Encountered: Map{}.",
+        ),
+        ("STOP DATABASE neo4j", UNSUPPORTED, "Unsupported administration command"),
+        ("GRANT TRAVERSE ON GRAPH * TO reader", UNSUPPORTED, "Unsupported administration command"),
+        (
+            "USE absent RETURN 1",
+            "ClientError.Database.DatabaseNotFound",
+            "Database does not exist. Database name: 'absent'",
+        ),
+    ],
+)
+async def test_only_bolt_puts_the_words_of_neo4j_before_a_message(
+    session, cluster, statement, code, wording
+):
+    with pytest.raises(Neo4jError) as over_bolt:
+        await run(session, statement)
+    with pytest.raises(KotobaError) as embedded:
+        await cluster.execute_cypher(statement)
+    assert over_bolt.value.code == f"Neo.{code}"
+    assert over_bolt.value.message.startswith(wording)
+    assert embedded.value.detail in over_bolt.value.message.removeprefix(wording)
+
+
+@pytest.mark.parametrize("explicit", [False, True])
+async def test_a_read_fails_only_when_its_rows_are_pulled(session, explicit):
+    runner = await session.begin_transaction() if explicit else session
+    result = await runner.run("UNWIND [0] AS x RETURN 1 / x AS ratio")
+    assert result.keys() == ["ratio"]
+    with pytest.raises(Neo4jError, match="by zero"):
+        await result.consume()
+
+
+async def test_a_write_fails_at_once(session):
+    with pytest.raises(Neo4jError, match="by zero"):
+        await session.run("CREATE (n {a: 0}) RETURN 1 / n.a")
+
+
+@pytest.mark.parametrize("last", [(COMMIT,), (DISCARD, {"n": -1})], ids=["commit", "discard"])
+async def test_a_failed_read_ends_its_transaction_even_if_it_is_not_pulled(cluster, last):
+    host, port = cluster.bolt_addresses()[0].split(":")
+    wire = Wire(*await asyncio.open_connection(host, port))
+    with closing(wire.writer):
+        wire.writer.write(handshake())
+        await wire.reader.readexactly(4)
+        write = (BEGIN, {}), (RUN, "CREATE (:Lost)", {}, {}), ALL
+        *before, outcome = await wire.ask(*greeting(""), *write, (RUN, "RETURN 1/0", {}, {}), last)
+    assert set(before) == {"SUCCESS"}
+    assert outcome.startswith("ClientError")
+    assert (await cluster.execute_cypher("MATCH (n:Lost) RETURN n")).rows == []
 
 
 @pytest.mark.parametrize(

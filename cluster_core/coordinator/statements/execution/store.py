@@ -470,7 +470,9 @@ class SnapshotStore:
         was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
         if was_there:
             self._counters.add_lasting(
-                Effects(constraints_removed=1) if index.is_constraint else Effects(indexes_removed=1)
+                Effects(constraints_removed=1)
+                if index.is_constraint
+                else Effects(indexes_removed=1)
             )
         return was_there
 
