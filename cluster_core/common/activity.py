@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Literal
 
@@ -46,6 +46,10 @@ class ClientInfo:
     principal: Principal = UNRESTRICTED
     on_login: Callable[[Principal], object] | None = None
     """Called when a command, such as a password change, has given the client a new login."""
+    routing_table: Callable[[Mapping[str, Any], str | None], Awaitable[dict[str, Any]]] | None = (
+        None
+    )
+    """Set for a Bolt client. It takes the driver's routing context and the name of a database."""
 
     def leave(self) -> None:
         """Stop this client's auto-commit statement. A commit that has begun is not interrupted."""

@@ -317,8 +317,8 @@ class BoltConnection(asyncio.Protocol):
         a NOOP never lands inside one."""
         self._keep_alive = None
         is_pending = self._is_answering or self._waiting or self._chunks.size
-        if is_pending and self._is_authenticated():
-            if self._writable.is_set():
+        if is_pending and self._handler is not None and self._is_authenticated():
+            if self._writable.is_set() and self._handler.session.has_noop:
                 self.transport.write(NOOP)
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
 

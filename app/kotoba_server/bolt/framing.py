@@ -50,7 +50,10 @@ class Version(NamedTuple):
         return bytes((0, 0, self.minor, self.major))
 
 
-SPOKEN: Final = (*(Version(5, minor) for minor in (8, 7, 6, 4, 3, 2, 1, 0)), Version(4, 4))
+SPOKEN: Final = (
+    *(Version(5, minor) for minor in (8, 7, 6, 4, 3, 2, 1, 0)),
+    *(Version(4, minor) for minor in (4, 3, 2, 1, 0)),
+)
 """Supported versions, newest first. 5.5 was never released. Bolt 6 drivers offer these too."""
 
 

@@ -13,7 +13,6 @@ from secrets import randbits
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
 from cluster_core.cypher.errors import RUNTIME, CypherError
@@ -33,13 +32,12 @@ from kotoba_server.bolt.messages import (
 )
 from kotoba_server.bolt.packstream import Structure, pack, unpack
 from kotoba_server.bolt.results import FailedResult, OpenResult, scalar_records
+from kotoba_server.bolt.routing import database_name, has_graph, route_response, routing_table
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.summaries import (
     NotificationFilter,
-    Servers,
     bookmark_of,
     greeting,
-    routing_table,
     summary_of,
 )
 from kotoba_server.bolt.values import (
@@ -68,8 +66,6 @@ GREETING_VALUES_MAX: Final = 200
 OUT_BYTES: Final = 64 << 10
 """Responses are buffered until no request is left or the buffer has this size."""
 
-_NAME_CHARACTERS_MAX: Final = 64
-"""One more than any database has, so that a longer name stays unknown."""
 _WITH_ELEMENT_IDS: Final = Version(5, 0)
 _COUNTED: Final = ("RUN", "COMMIT")
 """Messages counted in the request metrics. Failures are always counted."""
@@ -231,7 +227,7 @@ class BoltHandler:
         return response
 
     async def _hello(self, asked: Greeting) -> dict[str, Any]:
-        metadata = greeting(self._connection_id)
+        metadata = greeting(self._connection_id, self.session.version)
         if not self.session.has_logon:
             metadata |= await self._log_on(asked.principal, asked.credentials)
         self._default_filter = NotificationFilter().overridden(asked)
@@ -313,9 +309,8 @@ class BoltHandler:
         await self._apply_options(options)
         self._begun, self._has_used_graph = options, False
         # A home database need not exist, and its user must still be able to send commands.
-        self._begin_on(
-            self._session_database if await self._has_session_graph() else SYSTEM_DATABASE
-        )
+        exists = await has_graph(self._database, identity_of(self._scope), self._session_database)
+        self._begin_on(self._session_database if exists else SYSTEM_DATABASE)
 
     def _begin_on(self, database: str) -> None:
         options, self._transaction_database = self._begun, database
@@ -335,6 +330,7 @@ class BoltHandler:
         client = self._client = client_of(self._scope)
         client.connection_id, client.metadata = self._connection_id, options.tx_metadata
         client.wants_notifications = not self._filter.is_off
+        client.routing_table = partial(routing_table, self._database, client.principal)
         return client
 
     async def _run(self, run: messages.Run) -> bytes:
@@ -492,39 +488,20 @@ class BoltHandler:
 
     async def _route(self, route: messages.Route) -> dict[str, Any]:
         self._admit()
-        options = route.options or Options()
-        await self._apply_options(Options(db=options.db, imp_user=options.imp_user))
-        name, servers = self._session_database, Servers(await self._database.ready_bolt_addresses())
-        if name != DATABASE and await self._has_session_graph():
-            servers = Servers(servers.ready, *self._database.bolt_addresses_of(name))
-        # A driver files the table under the name in the response, so that keeps its case.
-        return routing_table(options.db, name, servers, route.context.get("address"), self._driver)
+        options = route.options if isinstance(route.options, Options) else Options(db=route.options)
+        _refuse_impersonation(options)
+        principal = identity_of(self._scope)
+        table = await routing_table(self._database, principal, route.context, options.db)
+        return route_response(table, principal, options.db, self._driver)
 
     async def _apply_options(self, options: Options) -> None:
-        named = options.db and options.db[:_NAME_CHARACTERS_MAX].lower()
-        self._session_database = named or identity_of(self._scope).home or DATABASE
-        if named and named != DATABASE:
-            await self._has_session_graph(is_required=True)
-        if options.imp_user:
-            raise Forbidden("Impersonation is not supported. Log on as that user")
+        principal = identity_of(self._scope)
+        name = self._session_database = database_name(options.db, principal)
+        if options.db and name != DATABASE:
+            await has_graph(self._database, principal, name, is_required=True)
+        _refuse_impersonation(options)
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)
-
-    async def _has_session_graph(self, *, is_required: bool = False) -> bool:
-        """Return True if the session's database exists, and the client has access to it.
-
-        Only such a client learns that it is missing. The statements of any other are refused as
-        forbidden, whether or not it exists.
-        """
-        name = self._session_database
-        if name == SYSTEM_DATABASE or not identity_of(self._scope).may("access", name):
-            return False
-        try:
-            return name == DATABASE or bool(await self._database.find_database(name))
-        except DatabaseNotFound:
-            if is_required:
-                raise
-            return False
 
     def _served(self, database: str) -> CypherDatabase:
         return self._database if database == DATABASE else self._database.database(database)
@@ -548,3 +525,8 @@ class BoltHandler:
         else:
             self.out += failure(failure_of(error, self.session.version, commits=self._commits))
         self.session.fail(fatal=is_final)
+
+
+def _refuse_impersonation(options: Options) -> None:
+    if options.imp_user:
+        raise Forbidden("Impersonation is not supported. Log on as that user")

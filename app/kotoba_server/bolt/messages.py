@@ -75,7 +75,7 @@ class Greeting(NotificationOptions, frozen=True):
     credentials: str | None = None
     """Used up to 5.0, with ``principal``. Later versions authenticate with LOGON."""
     patch_bolt: list[str] | None = None
-    """The changes to 4.4 that the client understands."""
+    """The changes to 4.3 and 4.4 that the client understands."""
 
     @property
     def driver(self) -> str:
@@ -162,7 +162,8 @@ class Rollback(Request, frozen=True):
 class Route(Request, frozen=True):
     context: dict[str, Any]
     bookmarks: Bookmarks | None
-    options: Options | None
+    options: Options | str | None
+    """In 4.3, the name of the database."""
 
 
 class Telemetry(Request, frozen=True):

@@ -44,6 +44,7 @@ __all__ = ["OPEN_RESULTS_MAX", "Session", "State"]
 
 OPEN_RESULTS_MAX: Final = LimitConfig().open_results_max
 
+_WITH_NOOP: Final = Version(4, 1)
 _WITH_LOGON: Final = Version(5, 1)
 
 
@@ -106,6 +107,11 @@ class Session:
     def has_logon(self) -> bool:
         """True if this version authenticates with LOGON instead of HELLO."""
         return self.version >= _WITH_LOGON
+
+    @property
+    def has_noop(self) -> bool:
+        """True if this version allows a keep-alive between messages."""
+        return self.version >= _WITH_NOOP
 
     def interrupt(self) -> None:
         """Record that a RESET has arrived, possibly behind other messages."""

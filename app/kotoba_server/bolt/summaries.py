@@ -1,4 +1,4 @@
-"""Bolt SUCCESS metadata: server greeting, result summaries, routing tables and bookmarks."""
+"""Bolt SUCCESS metadata: server greeting, result summaries and bookmarks."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.deployment import COMPATIBLE_VERSION
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.release import VERSION
 from cluster_core.common.types import Timestamp
@@ -21,10 +22,8 @@ if TYPE_CHECKING:
 
 __all__ = [
     "NotificationFilter",
-    "Servers",
     "bookmark_of",
     "greeting",
-    "routing_table",
     "session_in",
     "summary_of",
 ]
@@ -33,59 +32,21 @@ RECEIVE_TIMEOUT_S: Final = 15
 """A driver abandons a connection that is silent for this long during a request. That leaves a
 commit in doubt, so the value is well above any pause of a healthy server."""
 
-ROUTING_TTL_S: Final = 10
-"""Drivers refresh the routing table after this time, and so discover new or restarted servers."""
-
-HOME_ROUTING_TTL_S: Final = 300
-"""The same for a request that names no database; Neo4j's default. A driver that is told the name of
-its home database resolves it again only at the address in its URL, so the table must outlast a
-failure of that server.
-"""
-
-_KEEP_UNNAMED_TABLES: Final = ("neo4j-python", "neo4j-javascript")
-"""These drivers keep a table without a name, and refresh it from any of its routers. So they are
-not told the name of the home database, and survive the loss of the server in their URL.
-"""
-
 _BOOKMARK: Final = "kotoba:"
+_WITH_FREE_AGENT: Final = Version(4, 4)
 
 
-def greeting(connection_id: str) -> dict[str, Any]:
+def greeting(connection_id: str, version: Version) -> dict[str, Any]:
     """Build the response to HELLO.
 
-    Some drivers reject a server agent that does not start with ``Neo4j/``. ``ssr.enabled`` says
-    that any server accepts any request, which saves a routing table per session.
+    Some drivers reject a server agent that does not start with ``Neo4j/``, and older ones parse all
+    of it as a version. ``ssr.enabled`` says that any server accepts any request, which saves a
+    routing table per session.
     """
-    agent = f"Neo4j/5.26.0 compatible (Kotoba {VERSION})"
+    ours = f"-Kotoba-{VERSION}" if version < _WITH_FREE_AGENT else f" compatible (Kotoba {VERSION})"
+    agent = f"Neo4j/{COMPATIBLE_VERSION}{ours}"
     hints = {"ssr.enabled": True, "connection.recv_timeout_seconds": RECEIVE_TIMEOUT_S}
     return {"server": agent, "connection_id": connection_id, "hints": hints}
-
-
-class Servers(NamedTuple):
-    """The addresses in a routing table. Any ready server can take any request."""
-
-    ready: Sequence[str]
-    holders: Sequence[str] = ()
-    """Those with a replica of the database, which read it without a further hop."""
-    leaders: Sequence[str] = ()
-
-
-def routing_table(
-    database: str | None, home: str, servers: Servers, dialled: object, driver: str
-) -> dict[str, Any]:
-    """Build the response to ROUTE. If only wildcard addresses are known, use ``dialled``."""
-    is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in servers.ready)
-    if is_nameless and isinstance(dialled, str):
-        servers = Servers([dialled])
-    readers = servers.holders or servers.ready
-    roles = {"ROUTE": servers.ready, "READ": readers, "WRITE": servers.leaders or readers}
-    listed = [{"role": role, "addresses": addresses} for role, addresses in roles.items()]
-    ttl = ROUTING_TTL_S if database else HOME_ROUTING_TTL_S
-    name = database or (None if driver in _KEEP_UNNAMED_TABLES else home)
-    table = {"ttl": ttl, "db": name, "servers": listed}
-    if name is None and driver == "neo4j-python":
-        del table["db"]  # it then files the table under its session's name: None, or ""
-    return {"rt": table}
 
 
 def bookmark_of(session: Timestamp) -> str:

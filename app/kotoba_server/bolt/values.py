@@ -139,7 +139,7 @@ def revive(structure: Structure) -> Datum:
         raise argument_error(str(error)) from None
 
 
-# Bolt 4.4: nodes and relationships have no element ids. A zoned datetime counts its seconds in
+# Bolt 4: nodes and relationships have no element ids. A zoned datetime counts its seconds in
 # local time, unless the client asked for the ``utc`` patch, which brings the structures of Bolt 5.
 
 

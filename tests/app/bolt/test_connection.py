@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
@@ -87,7 +88,7 @@ async def pass_time(port: Port, seconds: float) -> None:
 
 
 async def test_a_client_of_another_protocol_is_refused(port: Port) -> None:
-    assert await (await port.open(MAGIC + bytes((0, 0, 3, 4)) * 4)).reader.read() == NO_VERSION
+    assert await (await port.open(MAGIC + bytes((0, 0, 0, 3)) * 4)).reader.read() == NO_VERSION
     assert b"is for Bolt" in await (await port.open(b"GET / HTTP/1.1\r\n\r\n")).reader.read()
     assert await (await port.open(b"\x16\x03\x01")).reader.read() == b""
 
@@ -470,6 +471,29 @@ async def test_keep_alives_are_sent_while_a_request_is_received_or_executed(
             assert await wire.reader.readexactly(10) == 5 * NOOP
     database.cypher_may_end.set()
     assert [(await wire.next())[0] for _ in range(3)] == [OK, "RECORD", OK]
+
+
+async def test_version_4_0_gets_no_keep_alives(port, database, monkeypatch):
+    monkeypatch.setattr(connection, "KEEP_ALIVE_S", 0.01)
+    old, new = await port.stranger(0, 4), await port.stranger(1, 4)
+    for wire in (old, new):
+        assert await wire.ask((HELLO, {"credentials": "writer"})) == [OK]
+    database.cypher_may_end.clear()
+    async with asyncio.timeout(10):
+        for wire in (old, new):
+            wire.say(run("CREATE"))
+        assert await new.reader.readexactly(10) == 5 * NOOP
+        database.cypher_may_end.set()
+        assert await old.reader.readexactly(2) != NOOP
+
+
+async def test_version_4_3_gets_a_plain_agent_and_names_the_database_in_route(port):
+    wire = await port.stranger(3, 4)
+    wire.say((HELLO, {"credentials": "reader"}), (ROUTE, {}, [], "system"))
+    greeted = (await wire.next())[1]
+    assert re.fullmatch(r"Neo4j/5\.26\.0-Kotoba-[0-9.]+", greeted["server"])
+    assert re.fullmatch("bolt-[0-9]+", greeted["connection_id"])
+    assert (await wire.next())[1]["rt"]["db"] == "system"
 
 
 @pytest.mark.parametrize(

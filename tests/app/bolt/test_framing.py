@@ -23,7 +23,9 @@ from kotoba_server.bolt.framing import (
         ("00050505 00000000 00000000 00000000", Version(5, 4)),
         ("00000005 00000805 00000000 00000000", Version(5, 0)),
         ("00020404 00000104 00000004 00000003", Version(4, 4)),
-        ("00030304 00000004 00000003 00000000", None),
+        ("00030304 00000004 00000003 00000000", Version(4, 3)),
+        ("00000104 00000004 00000000 00000000", Version(4, 1)),
+        ("00000003 00000002 00000001 00000000", None),
     ],
 )
 def test_the_first_supported_version_offer_is_chosen(offers: str, agreed: Version | None) -> None:

@@ -47,8 +47,8 @@ def framed(*messages: Message) -> bytes:
     return b"".join(chunked(packed(Structure(tag, fields))) for tag, *fields in messages)
 
 
-def handshake(minor: int = 8) -> bytes:
-    return MAGIC + bytes((0, 0, minor, 5)) + bytes(12)
+def handshake(minor: int = 8, major: int = 5) -> bytes:
+    return MAGIC + bytes((0, 0, minor, major)) + bytes(12)
 
 
 def greeting(key: str) -> tuple[Message, Message]:
@@ -108,9 +108,9 @@ class Port:
         wire.writer.write(first)
         return wire
 
-    async def stranger(self, minor: int = 8) -> Wire:
-        wire = await self.open(handshake(minor))
-        assert await wire.reader.readexactly(4) == bytes((0, 0, minor, 5))
+    async def stranger(self, minor: int = 8, major: int = 5) -> Wire:
+        wire = await self.open(handshake(minor, major))
+        assert await wire.reader.readexactly(4) == bytes((0, 0, minor, major))
         return wire
 
     async def client(self, key: str = "") -> Wire:
