@@ -45,6 +45,13 @@ async def test_an_admin_sees_all_settings_but_the_secrets(node):
     ).rows == []
 
 
+async def test_the_procedure_lists_the_same_settings_by_a_part_of_their_name(node):
+    listed = await rows_of(node, "CALL dbms.listConfig() YIELD name, value, defaultValue")
+    assert listed == await rows_of(node, "SHOW SETTINGS YIELD name, value, defaultValue")
+    found = await rows_of(node, "CALL dbms.listConfig('TITION_COUNT') YIELD name, value")
+    assert found == [["partition_count", "1"]]
+
+
 async def test_a_value_is_checked_as_at_startup(node):
     check = partial(rows_of, node, "CALL dbms.checkConfigValue")
     assert await check(setting="tick_ms", value="50") == [[True, "requires restart"]]

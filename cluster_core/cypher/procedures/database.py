@@ -1,4 +1,4 @@
-"""Procedures that describe the database: its labels, types, keys, version and settings."""
+"""Procedures that describe the database: its labels, types, keys, version and servers."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from contextlib import aclosing
 from typing import Final
 
 from cluster_core.common.deployment import COMPATIBLE_VERSION
-from cluster_core.cypher.procedures.arguments import present
+from cluster_core.common.release import VERSION
+from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Of, Search, Store
-from cluster_core.cypher.values import Kind
+from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE", "property_keys"]
 
@@ -43,7 +44,18 @@ async def _property_keys(store: Store) -> Records:
 
 
 async def _components(store: Store) -> Records:
-    return [["Neo4j Kernel", [COMPATIBLE_VERSION], "community"], ["Cypher", ["5"], ""]]
+    return [["Neo4j Kernel", [COMPATIBLE_VERSION], "community"]]
+
+
+async def _version(store: Store) -> Records:
+    return [[VERSION]]
+
+
+async def _routing_table(store: Store, context: Datum, database: str | None) -> Records:
+    if (find := store.client().routing_table) is None:
+        raise ProcedureCallFailed("a routing table is available only over Bolt")
+    table = await find(context or {}, database)
+    return [[table["ttl"], table["servers"]]]
 
 
 async def _ping(store: Store) -> Records:
@@ -53,14 +65,6 @@ async def _ping(store: Store) -> Records:
 async def _info(store: Store) -> Records:
     deployment = store.deployment()
     return [[deployment.database_id, deployment.database, deployment.created_at]]
-
-
-async def _check_setting(store: Store, name: str | None, value: str | None) -> Records:
-    for setting in store.deployment().settings():
-        if setting.name == name:
-            problem = setting.problem_of(present(value, "value"))
-            return [[problem is None, problem or "requires restart"]]
-    return [[False, "there is no such setting: SHOW SETTINGS lists them"]]
 
 
 _TEXT: Final = Kind.STRING
@@ -99,12 +103,24 @@ TABLE: Final = (
         privilege="access",
     ),
     Procedure(
-        "dbms.checkConfigValue",
-        {"setting": _TEXT, "value": _TEXT},
-        {"valid": Kind.BOOLEAN, "message": _TEXT},
-        _check_setting,
-        "Tests whether this server would accept a value for a setting.",
+        "kotoba.version",
+        {},
+        {"version": _TEXT},
+        _version,
+        "Returns the release of the server that answers.",
         privilege=None,
-        admin=True,
+    ),
+    *(
+        Procedure(
+            name,
+            {"context": Kind.MAP, "database": _TEXT},
+            {"ttl": Kind.INTEGER, "servers": Kind.LIST},
+            _routing_table,
+            "Returns the Bolt addresses of the servers, by their role for a database.",
+            optional=1,
+            defaults=[None],
+            privilege=None,
+        )
+        for name in ("dbms.routing.getRoutingTable", "dbms.cluster.routing.getRoutingTable")
     ),
 )

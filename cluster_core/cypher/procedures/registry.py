@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.procedures import administration, database, indexes, schema, search
+from cluster_core.cypher.procedures import (
+    administration,
+    database,
+    indexes,
+    schema,
+    search,
+    settings,
+)
 from cluster_core.cypher.procedures.algo import procedures as algo
 from cluster_core.cypher.procedures.apoc import (
     atomic,
@@ -29,7 +36,7 @@ __all__ = ["GRAPH_FUNCTIONS", "PROCEDURES", "register", "unregister"]
 PROCEDURES: Final[dict[str, Procedure]] = {
     procedure.name: procedure
     for subject in (
-        *(administration, database, indexes, schema, search),
+        *(administration, database, indexes, schema, search, settings),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
         *(atomic, dynamic, export, load, rewire, type_properties),
         algo,
