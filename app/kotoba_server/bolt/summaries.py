@@ -34,6 +34,8 @@ commit in doubt, so the value is well above any pause of a healthy server."""
 
 _BOOKMARK: Final = "kotoba:"
 _WITH_FREE_AGENT: Final = Version(4, 4)
+_WITH_FLAGS: Final = Version(4, 4)
+"""Earlier drivers for Python fail on the flags among the counters."""
 
 
 def greeting(connection_id: str, version: Version) -> dict[str, Any]:
@@ -77,13 +79,11 @@ def summary_of(
         "db": database,
     }
     counts = msgspec.structs.asdict(result.operations).items()
-    if counters := {name.replace("_", "-"): count for name, count in counts if count}:
-        summary["stats"] = {**counters, "contains-updates": True}
+    stats, flag = {name.replace("_", "-"): count for name, count in counts if count}, "updates"
     if result.system_updates:
-        summary["stats"] = {
-            "system-updates": result.system_updates,
-            "contains-system-updates": True,
-        }
+        stats, flag = {"system-updates": result.system_updates}, "system-updates"
+    if stats:
+        summary["stats"] = stats if version < _WITH_FLAGS else {**stats, f"contains-{flag}": True}
     if result.plan is not None:
         summary["plan" if result.plan.rows is None else "profile"] = _operator(result.plan)
     return summary | _notification_metadata(_outcome(result), notifications, version)
