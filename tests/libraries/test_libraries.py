@@ -2,15 +2,18 @@
 
 The programs in ``programs/`` use the unmodified libraries and assert their own results. The
 libraries need different drivers, so each file in ``requirements/`` has an environment under
-``.venv/libraries/``, which is installed on first use.
+``.venv/libraries/``, which is installed on first use. The programs in ``javascript/`` share one.
 """
 
 import fcntl
+import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import venv
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -34,6 +37,8 @@ LIBRARIES = {
     "neomodel": ("cookbook_models.py", "neomodel"),
 }
 """For each package, its program and its requirements."""
+JAVASCRIPT_LIBRARIES = {"@langchain/community": "recipe_chat.js", "@neo4j/graphql": "menu_api.js"}
+NODE_BIN = ROOT / ".venv/clients/bin"
 
 OFFLINE = {
     "AWS_EC2_METADATA_DISABLED": "true",
@@ -42,20 +47,41 @@ OFFLINE = {
 }
 
 
+@contextmanager
+def exclusively(folder):
+    """Keep other xdist workers from installing into ``folder``."""
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with folder.with_name(f"{folder.name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 def interpreter_with(requirements):
     """Return the interpreter of an environment that has exactly these requirements."""
     pins = HERE / "requirements" / f"{requirements}.txt"
     folder = ROOT / ".venv/libraries" / f"{requirements}-{sys.implementation.cache_tag}"
     installed = folder / pins.name
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    with folder.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # against other xdist workers
+    with exclusively(folder):
         if not installed.exists() or installed.read_text() != pins.read_text():
             venv.create(folder, clear=True, symlinks=True)
             pip = [sys.executable, "-m", "pip", "--python", folder, "install", "--quiet"]
             subprocess.run([*pip, "--no-deps", "--no-compile", "-r", pins], check=True)
             installed.write_text(pins.read_text())
     return folder / "bin/python"
+
+
+def node_modules():
+    """Return the folder of the packages in ``javascript/package-lock.json``."""
+    folder = ROOT / ".venv/libraries/javascript"
+    pins, installed = HERE / "javascript/package-lock.json", folder / "installed.json"
+    with exclusively(folder):
+        if not installed.exists() or installed.read_text() != pins.read_text():
+            shutil.copytree(pins.parent, folder, dirs_exist_ok=True)
+            npm = [NODE_BIN / "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"]
+            path = f"{NODE_BIN}{os.pathsep}{os.environ['PATH']}"
+            subprocess.run(npm, cwd=folder, env={**os.environ, "PATH": path}, check=True)
+            installed.write_text(pins.read_text())
+    return folder / "node_modules"
 
 
 @pytest.fixture(scope="module")
@@ -80,12 +106,10 @@ def url(cluster):
     return address
 
 
-@pytest.mark.parametrize("package", LIBRARIES)
-def test_a_program_written_for_neo4j_works(package, url, tmp_path):
-    program, requirements = LIBRARIES[package]
+def run_program(command, url, tmp_path):
     login = {"NEO4J_URI": url, "NEO4J_USERNAME": "neo4j", "NEO4J_PASSWORD": KEY}
     done = subprocess.run(
-        [interpreter_with(requirements), HERE / "programs" / program],
+        command,
         cwd=tmp_path,
         env={"PATH": os.defpath, "HOME": str(tmp_path), **OFFLINE, **login},
         capture_output=True,
@@ -95,10 +119,31 @@ def test_a_program_written_for_neo4j_works(package, url, tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.parametrize("package", LIBRARIES)
+def test_a_program_written_for_neo4j_works(package, url, tmp_path):
+    program, requirements = LIBRARIES[package]
+    run_program([interpreter_with(requirements), HERE / "programs" / program], url, tmp_path)
+
+
+@pytest.mark.parametrize("package", JAVASCRIPT_LIBRARIES)
+def test_a_javascript_program_written_for_neo4j_works(package, url, tmp_path):
+    shutil.copytree(HERE / "javascript", tmp_path, dirs_exist_ok=True)
+    (tmp_path / "node_modules").symlink_to(node_modules())
+    run_program([NODE_BIN / "node", JAVASCRIPT_LIBRARIES[package]], url, tmp_path)
+
+
+@pytest.mark.parametrize("version", ["4.0", "4.1", "4.2", "4.3"])
+def test_an_old_driver_works(version, url, tmp_path):
+    interpreter = interpreter_with(f"bolt-{version}")
+    run_program([interpreter, HERE / "programs/old_driver.py"], url, tmp_path)
+
+
 def test_the_manual_names_the_tested_versions():
     page = (ROOT / "docs/start/neo4j.md").read_text()
     tested = set()
     for package, (_, requirements) in LIBRARIES.items():
         pins = (HERE / "requirements" / f"{requirements}.txt").read_text()
         tested.add((package, re.search(rf"(?m)^{package}==(\d+\.\d+)", pins)[1]))
-    assert set(re.findall(r"(?m)^\| ([\w-]+) (\d+\.\d+) \|", page)) == tested
+    pinned = json.loads((HERE / "javascript/package.json").read_text())["dependencies"]
+    tested.update((package, pinned[package].rpartition(".")[0]) for package in JAVASCRIPT_LIBRARIES)
+    assert set(re.findall(r"(?m)^\| ([\w@/-]+) (\d+\.\d+) \|", page)) == tested
