@@ -393,6 +393,10 @@ class Store(Protocol):
         """Return the operations of the statement's committed batches, by counter name."""
         ...
 
+    def counters(self) -> dict[str, int]:
+        """Return the counters of the statement's uncommitted operations so far, likewise."""
+        ...
+
     # The client and the server.
 
     def deployment(self) -> Deployment: ...

@@ -21,6 +21,7 @@ pytestmark = [
 ADA = "MATCH (p:Person {name: 'Ada'})"
 READING = [
     "CALL apoc.cypher.run($text, {})",
+    "CALL apoc.cypher.runManyReadOnly($text, {})",
     "CALL apoc.when(true, $text)",
     "CALL apoc.case([false, ''], $text)",
     "CALL apoc.export.csv.query($text, null, {stream: true})",
@@ -29,6 +30,7 @@ READING = [
 WRITING = [
     "CALL apoc.cypher.doIt($text, {})",
     "CALL apoc.cypher.runWrite($text, {})",
+    "CALL apoc.cypher.runMany($text, {})",
     "CALL apoc.do.when(true, $text, '')",
     "CALL apoc.do.case([true, $text])",
 ]
@@ -83,6 +85,14 @@ async def test_elements_of_an_inner_read_can_be_changed(town):
         YIELD value WITH value.q AS q SET q.seen = true
         WITH DISTINCT 1 AS one MATCH (p:Person {seen: true}) RETURN count(p)"""
     assert await value_of(town, statement) == 3
+
+
+async def test_a_script_reports_the_rows_and_counters_of_each_statement(town):
+    script = ":begin\nCREATE (:Tag {t: ';'});\n:commit\nMATCH (t:Tag) RETURN t.t + $x AS t;"
+    statement = """CALL apoc.cypher.runMany($script, {x: '!'}) YIELD row, result
+        RETURN row, result.t, result.nodesCreated, result.rows"""
+    rows = await rows_of(town, statement, script=script)
+    assert rows == [[-1, None, 1, 0], [0, ";!", None, None], [-1, None, 0, 1]]
 
 
 @pytest.mark.parametrize("call", READING)

@@ -413,6 +413,9 @@ class SnapshotStore:
     def batch_counters(self) -> dict[str, int]:
         return asdict(self._counters.operations)
 
+    def counters(self) -> dict[str, int]:
+        return asdict(self.changes.operations)
+
     def deployment(self) -> Deployment:
         return self._context.deployment
 

@@ -101,7 +101,7 @@ class WriteBuffer:
         """The state of each element before the current statement changed it, or None if it is
         new.
         """
-        self._operations = Effects()
+        self.operations = Effects()
         """The operations of the current statement."""
         self._valid_names: set[str] = set()
         self._valid_labels: dict[tuple[str, ...], tuple[str, ...]] = {}
@@ -119,9 +119,9 @@ class WriteBuffer:
         checked = self._checked_labels(tuple(labels))
         node = Node(self._new_id(), checked, admitted := self._admitted(properties))
         self._touch(node, is_created=True)
-        self._operations.nodes_created += 1
-        self._operations.labels_added += len(checked)
-        self._operations.properties_set += len(admitted)
+        self.operations.nodes_created += 1
+        self.operations.labels_added += len(checked)
+        self.operations.properties_set += len(admitted)
         return self._elements.keep_node(node)
 
     def create_relationship(
@@ -135,8 +135,8 @@ class WriteBuffer:
         admitted = self._admitted(properties) if properties else {}
         made = Relationship(self._new_id(), type, source, target, admitted)
         self._touch(made, is_created=True)
-        self._operations.relationships_created += 1
-        self._operations.properties_set += len(admitted)
+        self.operations.relationships_created += 1
+        self.operations.properties_set += len(admitted)
         self._from.setdefault(source.id, {}).setdefault(target.id, []).append(made)
         self._to.setdefault(target.id, {}).setdefault(source.id, []).append(made)
         return self._elements.keep_relationship(made)
@@ -160,9 +160,9 @@ class WriteBuffer:
         element.properties = updated
         if replace or not properties.keys() <= updated.keys():
             assigned, removed = properties.keys() & updated.keys(), current.keys() - updated.keys()
-            self._operations.properties_set += len(assigned) + len(removed)
+            self.operations.properties_set += len(assigned) + len(removed)
         else:
-            self._operations.properties_set += len(properties)
+            self.operations.properties_set += len(properties)
         return not is_routine
 
     def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:
@@ -171,8 +171,8 @@ class WriteBuffer:
         labels = self._checked_labels(tuple(updated))
         self._touch(node)
         node.labels = labels
-        self._operations.labels_added += len(updated - current)
-        self._operations.labels_removed += len(current - updated)
+        self.operations.labels_added += len(updated - current)
+        self.operations.labels_removed += len(current - updated)
 
     def delete(self, element: Element, *, detached: bool = False) -> None:
         if element.deleted:
@@ -184,9 +184,9 @@ class WriteBuffer:
         self._touch(element)
         element.deleted = True
         if isinstance(element, Node):
-            self._operations.nodes_deleted += 1
+            self.operations.nodes_deleted += 1
         else:
-            self._operations.relationships_deleted += 1
+            self.operations.relationships_deleted += 1
 
     def _new_id(self) -> EntityId:
         """Return a temporary id, which differs in length from a stored entity's id."""
@@ -320,8 +320,8 @@ class WriteBuffer:
             _count(counters.effects, self.touched[identity], before)
             if number % CHUNK == 0:
                 await asyncio.sleep(0)
-        counters.operations.add(self._operations)
-        self._before, self._operations = {}, Effects()
+        counters.operations.add(self.operations)
+        self._before, self.operations = {}, Effects()
 
 
 def _count(effects: Effects, element: Element, before: _State | None) -> None:

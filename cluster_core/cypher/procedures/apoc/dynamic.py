@@ -12,8 +12,8 @@ from functools import partial
 from typing import Final
 
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
-from cluster_core.cypher.parser.lexer import Token, tokens_of
-from cluster_core.cypher.procedures.arguments import present
+from cluster_core.cypher.parser.lexer import END, Token, tokens_of
+from cluster_core.cypher.procedures.arguments import flag_option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.requirements import ADMIN
 from cluster_core.cypher.sizes import require_room, weight
@@ -32,6 +32,9 @@ STATISTICS: Final = {
     "labelsRemoved": "labels_removed",
 }
 """APOC's names for the counters of a statement."""
+_SCHEMA_STATISTICS: Final = (
+    *("constraintsAdded", "constraintsRemoved", "indexesAdded", "indexesRemoved"),
+)
 
 
 @contextmanager
@@ -120,6 +123,34 @@ def _when(
     return _case(call, [condition, present(then, "ifQuery")], otherwise, params)
 
 
+def _statements_in(call: Invocation, script: str) -> Iterator[str]:
+    """Split at semicolons, and leave out a shell's ``:begin``, ``:commit`` and ``:rollback``."""
+    begin = None
+    for token in _tokens(call, script):
+        if token.key in (";", END):
+            if begin is not None:
+                yield script[begin : token.start]
+            begin = None
+        elif begin is None and token.key not in (":", "BEGIN", "COMMIT", "ROLLBACK"):
+            begin = token.start
+
+
+async def _run_many(call: Invocation, script: Datum, parameters: Datum, config: Datum) -> Pages:
+    store = call.store
+    for text in _statements_in(call, present(script, "statement")):
+        begin_s, before, count = store.steady_s(), store.counters(), 0
+        async with aclosing(results(call, text, parameters)) as parts:
+            async for part in parts:
+                maps = (dict(zip(part.columns, row, strict=True)) for row in part.rows)
+                yield list(enumerate(maps, count))
+                count += len(part.rows)
+        if flag_option(config, "statistics", True):
+            after, elapsed_ms = store.counters(), int(1000 * (store.steady_s() - begin_s))
+            changes = {name: after[field] - before[field] for name, field in STATISTICS.items()}
+            changes |= dict.fromkeys(_SCHEMA_STATISTICS, 0)
+            yield [[-1, {"rows": count, "time": elapsed_ms, **changes}]]
+
+
 async def _first_column(call: Invocation, text: Datum, parameters: Datum, *, many: bool) -> Records:
     values: list[Datum] = []
     size = 0
@@ -148,6 +179,18 @@ TABLE: Final = (
     *(
         _dynamic(f"apoc.cypher.{name}", _STATEMENT, _VALUE, _run, "Runs a statement.", writes=True)
         for name in ("doIt", "runWrite")
+    ),
+    *(
+        _dynamic(
+            f"apoc.cypher.{name}",
+            {**_STATEMENT, "config": _M},
+            {"row": Kind.INTEGER, "result": _M},
+            _run_many,
+            f"Runs statements that are separated by semicolons{' and only read' * (not writes)}.",
+            {},
+            writes=writes,
+        )
+        for name, writes in (("runMany", True), ("runManyReadOnly", False))
     ),
     *(
         _dynamic(
