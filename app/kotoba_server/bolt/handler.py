@@ -345,10 +345,10 @@ class BoltHandler:
         try:
             result = await self._execute(statement, database, run.options)
         except CypherError as error:
-            program = statement.program
-            if error.phase != RUNTIME or program.access != "read" or not program.columns:
+            is_read = error.phase == RUNTIME and statement.required_access == "read"
+            if not (is_read and statement.program.columns):
                 raise
-            return self._open(FailedResult(error.detached()), program.columns, 0)
+            return self._open(FailedResult(error.detached()), statement.program.columns, 0)
         assert not result.truncated
         bookmark = bookmark_of(result.session) if self._transaction is None else None
         self._has_committed = self._commits and self._transaction is None
