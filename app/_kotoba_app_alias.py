@@ -5,6 +5,8 @@ code. The old name therefore applies only where nothing else provides it. The su
 resolved by ``cluster_core.compat``.
 
 ``kotoba_app_alias.pth`` imports this module when the interpreter starts, so it must stay cheap.
+It is installed with a pytest plugin, so pytest would warn of that early import but for this word:
+PYTEST_DONT_REWRITE
 """
 
 import os

@@ -81,9 +81,10 @@ ROUND_S_MAX: Final = 1.1
 calls continue during the next rounds, so a suspended peer delays no decision that does not need it.
 """
 
-PATIENCE_S: Final = 2.0
+PATIENCE_S = 2.0
 """The wait before silent peers are reported, since servers rarely start together. Members that
-search for a server try at least once a second, so they have found it by then too.
+search for a server try at least once a second, so they have found it by then too. A process whose
+servers can have no past sets it to 0.
 """
 
 

@@ -1,0 +1,84 @@
+"""A process that runs throwaway servers in memory, for the pytest plugin.
+
+Each line of its standard input is ``start NAME`` or ``stop NAME``, and gets one line of JSON in
+reply. It exits at the end of its input.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import json
+import logging
+import os
+import random
+import secrets
+import sys
+from functools import partial
+from importlib import import_module
+from typing import Final
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.supervision import spawn
+from cluster_core.errors import CannotListen
+from cluster_core.topology.membership import bootstrap
+from kotoba_server.bolt.connection import BoltConnection
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
+from kotoba_server.gateway.main import create_app
+from kotoba_server.logs import configure_logs
+from kotoba_server.peers.transport import HttpTransport
+
+__all__ = ["main"]
+
+_ATTEMPTS: Final = 5
+"""Another process may take a free port before it is bound."""
+
+
+async def _start(attempts: int = _ATTEMPTS) -> tuple[KotobaCluster, dict[str, str]]:
+    address, bolt_address = (f"{HOST}:{port}" for port in free_ports(2))
+    transport = HttpTransport(secret=secrets.token_hex(), random=random.Random())
+    config = ClusterConfig(partition_count=1)
+    cluster = KotobaCluster("node1", config, bolt_address=bolt_address, transport=transport)
+    transport.app = gateway = create_app(cluster)
+    try:
+        await transport.bind(address)
+        await transport.bind_beside(bolt_address, partial(BoltConnection, gateway))
+        await cluster.start(address)
+    except CannotListen:
+        if attempts == 1:
+            raise
+        await transport.close()
+        return await _start(attempts - 1)
+    await cluster.ready()
+    return cluster, {"bolt_url": f"bolt://{bolt_address}", "http_url": f"http://{address}"}
+
+
+async def _serve() -> None:
+    running: dict[str, KotobaCluster] = {}
+    stopping: set[asyncio.Task[None]] = set()
+    requests = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(requests)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)
+    async for line in requests:
+        action, name = line.decode().split()
+        reply: dict[str, str] = {}
+        if action == "start":
+            running[name], reply = await _start()
+        elif name in running:
+            spawn(running.pop(name).stop(), stopping)  # The next test need not wait for it.
+        print(json.dumps(reply), flush=True)
+    os._exit(0)  # Nothing is worth an orderly stop.
+
+
+def main() -> None:
+    configure_logs("error", "text")
+    logging.disable(logging.INFO)  # The audit log ignores the level.
+    bootstrap.PATIENCE_S = 0.0  # No cluster can be searching for these servers.
+    import_module("cluster_core.coordinator.statements.execution.statements")
+    gc.freeze()  # Collections then skip the modules.
+    asyncio.run(_serve())
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,131 @@
+"""Tests of the pytest plugin, in pytest runs of their own that find it by its entry point."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tomllib
+from contextlib import closing
+from urllib.parse import urlsplit
+
+import pytest
+
+from pytest_kotoba import Servers
+from tests.documents import COMMAND_S, ROOT, blocks_of
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+SETTINGS = "[pytest]\nasyncio_default_fixture_loop_scope = function\nasyncio_mode = auto\n"
+
+UNUSED = """
+import sys
+
+def test_nothing_of_the_database_is_imported(pytestconfig):
+    assert pytestconfig.pluginmanager.has_plugin("pytest_kotoba")
+    heavy = {"cluster_core", "kotoba_server", "kotoba_client", "httpx", "msgspec", "neo4j", "numpy"}
+    assert not heavy & sys.modules.keys()
+
+def test_its_packages_are_imported_without_rewritten_assertions():
+    import kotoba_client
+    assert "@pytest_ar" not in vars(kotoba_client)
+"""
+
+LEFTOVERS = """
+import pytest
+from neo4j import AsyncGraphDatabase
+
+@pytest.mark.parametrize("turn", range(4))
+async def test_no_data_index_database_or_user_is_left(kotoba_db, turn):
+    url = kotoba_db.bolt_url.replace("bolt", "neo4j")
+    async with AsyncGraphDatabase.driver(url, auth=("neo4j", "any")) as driver:
+        for statement in ("MATCH (n) RETURN n", "SHOW INDEXES", "SHOW USERS"):
+            assert (await driver.execute_query(statement)).records == []
+        await driver.execute_query("CREATE (:Left)", database_="neo4j")
+    kotoba_db.cypher("CREATE VECTOR INDEX left FOR (n:Left) ON n.v")
+    kotoba_db.cypher("CREATE DATABASE left")
+    assert kotoba_db.cypher("MATCH (n) RETURN labels(n) AS labels") == [{"labels": ["Left"]}]
+    kotoba_db.cypher("CREATE USER ada SET PASSWORD 'battery staple'")
+"""
+
+WAITING = """
+import sys
+
+def test_until_it_is_ended(kotoba_db):
+    print("serving", kotoba_db.http_url, flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.fixture
+def start(tmp_path):
+    """Start pytest on a source text, with the package's metadata as an installation has it."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    ((name, module),) = project["entry-points"]["pytest11"].items()
+    installed = tmp_path / "site" / "kotoba_db_cluster-0.dist-info"
+    installed.mkdir(parents=True)
+    (installed / "METADATA").write_text("Name: kotoba-db-cluster\nVersion: 0\n")
+    (installed / "entry_points.txt").write_text(f"[pytest11]\n{name} = {module}\n")
+    files = ("_kotoba_app_alias.py", "kotoba_client/__init__.py", f"{module}/__init__.py")
+    (installed / "RECORD").write_text("".join(f"{file},,\n" for file in files))
+    for file in ("_kotoba_app_alias.py", "kotoba_client", module):
+        folder = ROOT / ("clients/python" if file == "kotoba_client" else "app")
+        (installed.parent / file).symlink_to(folder / file)
+    inherited = {key: value for key, value in os.environ.items() if not key.startswith("PYTEST_")}
+
+    def started(source, *options):
+        (tmp_path / "test_example.py").write_text(source)
+        (tmp_path / "pytest.ini").write_text(SETTINGS)
+        others = [f"-pno:{name}" for name in ("schemathesis", "respx", "hypothesispytest", "anyio")]
+        return subprocess.Popen(
+            [sys.executable, "-m", "pytest", "-q", "-Werror", *others, *options, "test_example.py"],
+            cwd=tmp_path,
+            env=inherited | {"PYTHONPATH": str(installed.parent)},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+
+    return started
+
+
+def assert_passes(process, count):
+    output, _ = process.communicate(timeout=2 * COMMAND_S)
+    assert (process.returncode, f"{count} passed" in output) == (0, True), output
+
+
+def test_a_run_that_does_not_use_the_fixture_imports_nothing_of_the_database(start):
+    assert_passes(start(UNUSED), 2)
+
+
+def test_the_documented_example_passes(start):
+    (example,) = blocks_of(ROOT / "docs/use/embedding.md", "py")
+    assert_passes(start(example), 2)
+
+
+def test_each_test_of_each_worker_gets_a_new_server(start):
+    assert_passes(start(LEFTOVERS, "--numprocesses=2"), 4)
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_the_servers_end_with_pytest(start, number):
+    with start(WAITING, "--capture=no") as process:
+        url = next(line for line in process.stdout if line.startswith("serving")).split()[1]
+        process.send_signal(number)
+        process.wait(COMMAND_S)
+        process.stdout.read()  # The child shares this pipe, which therefore ends with it.
+    with socket.socket() as probe:
+        assert probe.connect_ex(("127.0.0.1", urlsplit(url).port)) != 0
+
+
+def test_databases_exist_side_by_side_and_a_crashed_child_is_replaced():
+    with closing(Servers()) as servers:
+        with servers.database() as first, servers.database() as second:
+            first.cypher("CREATE (:Only {a: $a})", {"a": 1})
+            assert first.cypher("MATCH (n) RETURN n.a AS a") == [{"a": 1}]
+            assert second.cypher("MATCH (n) RETURN n") == []
+            servers._child.kill()
+            servers._child.wait()
+        with servers.database() as third:
+            assert third.cypher("RETURN 1 AS one") == [{"one": 1}]
