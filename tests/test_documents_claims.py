@@ -22,7 +22,7 @@ from tests.documents import DOCUMENTS, ROOT, commands_of, lines_typed
 _PART: Final = re.compile(r"^## ([^\n]+)|^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 PYTHON: Final = ".venv/bin/python "
 MAKE: Final = "make "
-LANGUAGES: Final = {"", "csv", "cypher", "go", "java", "json", "python", "text", "ts"}
+LANGUAGES: Final = {"", "csv", "cypher", "go", "java", "json", "py", "python", "text", "ts"}
 """Languages of the code blocks that are not shell commands."""
 
 
@@ -57,6 +57,7 @@ class Typed:
 _PIP: Final = "installed/test_pip.py"
 _SYSTEMD: Final = "installed/test_systemd.py"
 _CONTAINERS: Final = "installed/test_containers.py"
+_BOLT_IMPORT: Final = "app/cli/test_bolt_import.py"
 _USAGE: Final = "test_usage_documents.py"
 _CLUSTER: Final = "test_cluster_documents.py"
 
@@ -72,6 +73,8 @@ CLAIMS: Final = (
     Claim("docs/start/quickstart.md", _CLUSTER, "Survive a server failure", "console"),
     Claim("docs/start/data-model.md", "test_bulk_document.py", count=1),
     Claim("docs/use/csv.md", "app/cli/test_import_dry_run.py", count=1),
+    Claim("docs/start/neo4j.md", _BOLT_IMPORT, begin=("kotoba import --from ",), count=1),
+    Claim("docs/use/import-export.md", _BOLT_IMPORT, under="Copy a running database", count=1),
     Claim("docs/use/import-export.md", "test_bulk_document.py", count=9),
     Claim("docs/use/cypher.md", _USAGE, language="console"),
     Claim("docs/use/databases.md", "test_databases_document.py", language="console"),

@@ -25,6 +25,7 @@ __all__ = [
     "check_key",
     "key_in",
     "option_of",
+    "password_in",
     "variable_of",
 ]
 
@@ -128,7 +129,7 @@ def _password(text: str) -> str:
     return text
 
 
-def _password_in(path: Path) -> str:
+def password_in(path: Path) -> str:
     """Read the password that is the file's only line. Spaces are part of it."""
     try:
         return _password(path.read_text("utf-8-sig", "surrogateescape").rstrip("\r\n"))
@@ -225,7 +226,7 @@ class ClientSettings:
         if self.password_file is None:
             return self.password
         try:
-            return _password_in(self.password_file)
+            return password_in(self.password_file)
         except ValueError as error:
             raise SettingError(f"--password-file: {error}") from None
 

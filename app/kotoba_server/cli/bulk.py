@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from importlib.util import find_spec
+
 import typer
 
 from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.options import with_options
+from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["export", "import_"]
 
 
 @with_options(ImportOptions)
 def import_(url: str, options: ImportOptions) -> None:
-    """Import nodes and edges from CSV, Parquet, Excel, JSON and GraphML files.
+    """Import from CSV, Parquet, Excel, JSON and GraphML files, or from Neo4j.
 
     \b
       kotoba import --nodes Person=people.csv --edges KNOWS=knows.csv --infer-types
@@ -38,6 +41,10 @@ def import_(url: str, options: ImportOptions) -> None:
     After people.csv was edited, or every night:
       kotoba import --update --node-key Person=id --nodes Person=people.csv
 
+    \b
+    A running Bolt database, with its indexes and constraints, into an empty one:
+      kotoba import --from neo4j://old-server:7687
+
     With --bulk it is several times as fast. The cluster must be empty, and serves no other
     client until the load is verified; kotoba restore --give-up empties it again.
 
@@ -49,9 +56,18 @@ def import_(url: str, options: ImportOptions) -> None:
     same command also imports rows that were appended. It stops before writing if a file repeats
     an earlier import, and warns of other rows that the graph already has.
 
-    Exit code 3: done, but some rows failed; they are listed in the errors file.
+    Exit code 3: done, but some rows failed; they are listed in the errors file. With --from,
+    also if counts differ, or if a value, index or constraint was not carried over.
     See docs/use/import-export.md.
     """
+    if options.from_url is not None:
+        if find_spec("neo4j") is None:
+            raise CommandFailed(
+                "--from needs Neo4j's driver: pip install 'kotoba-db-cluster[neo4j]'", exit_code=2
+            )
+        from kotoba_server.cli.commands.bolt_import import import_database
+
+        raise typer.Exit(import_database(url, options))
     from kotoba_server.cli.commands.bulk_import import import_files
 
     raise typer.Exit(import_files(url, options))

@@ -25,6 +25,29 @@ class ImportOptions:
         list[str],
         Option(help="A file of edges; may be given several times.", metavar="[LABEL=]FILE"),
     ] = field(default_factory=list)
+    from_url: Annotated[
+        str | None,
+        Option(
+            "--from",
+            help="Copy a running Bolt database instead of files; see above.",
+            metavar="URL",
+        ),
+    ] = field(default=None, repr=False)  # it may contain a password
+    from_database: Annotated[
+        str | None,
+        Option(help="The database to copy. Default: the user's home database.", metavar="NAME"),
+    ] = None
+    from_user: Annotated[
+        str | None, Option(help="Your user name at the source.  [neo4j]", metavar="NAME")
+    ] = None
+    from_password_file: Annotated[
+        Path | None,
+        Option(
+            help="File with that user's password, which is otherwise taken from "
+            "KOTOBA_FROM_PASSWORD or prompted for.",
+            metavar="FILE",
+        ),
+    ] = None
     columns: Annotated[
         list[str],
         Option(
@@ -123,7 +146,11 @@ class ImportOptions:
     ] = False
     state: Annotated[
         Path | None,
-        Option(help="Progress file for resuming. Default: beside the first file.", metavar="FILE"),
+        Option(
+            help="Progress file for resuming. Default: beside the first file, or with --from in "
+            "the current folder.",
+            metavar="FILE",
+        ),
     ] = None
     again: Annotated[
         bool, Option("--again", help="Forget the state, and import a second copy.")

@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 import time
-from collections.abc import Sequence
-from contextlib import closing
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -32,6 +32,7 @@ from kotoba_server.cli.bulk_io.loading.summary import (
     Outcome,
     causes_of,
     failure_lines,
+    json_of,
     print_json,
     print_table,
 )
@@ -58,9 +59,17 @@ from kotoba_server.cli.connection.database import database, is_database_optional
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.private_files import close_to_others, write_privately
 
-__all__ = ["import_files"]
+__all__ = [
+    "INCOMPLETE",
+    "import_files",
+    "load",
+    "open_ledger",
+    "prepare_files",
+    "resumable",
+    "target_of",
+]
 
-_ROWS_FAILED: Final = 3
+INCOMPLETE: Final = 3
 _INTERRUPTED: Final = 130
 _RESUME: Final = "run the same command to resume"
 
@@ -71,9 +80,28 @@ def import_files(url: str, options: ImportOptions) -> int:
     sources, keys = sources_of(options), _keys(options)
     if options.dry_run:
         is_readable = dry_run(sources, options.foreign_keys, as_json=options.as_json)
-        return 0 if is_readable else _ROWS_FAILED
+        return 0 if is_readable else INCOMPLETE
     suffix = ".kotoba-update" if options.update else ".kotoba-state"
     state = options.state or _beside(sources[0].path, suffix)
+    errors_path = prepare_files(state, options, sources)
+    with resumable(state):
+        for source in sources:  # check all first, so that a corrected command starts clean
+            check_header(source)
+        print_detected(sources)
+        with open_ledger(state, errors_path) as ledger:
+            outcome = asyncio.run(load(url, options, sources, ledger, keys))
+        if options.update:
+            state.unlink()  # the next update examines every row again
+    if options.as_json:
+        print_json(json_of(outcome, errors_path, update=options.update))
+    else:
+        print_table(outcome, errors_path, update=options.update, bulk=options.initial)
+    print_hints(sources)
+    return INCOMPLETE if outcome.failed else 0
+
+
+def prepare_files(state: Path, options: ImportOptions, sources: Sequence[Source]) -> Path:
+    """Make the files that an import writes private, and return the path of the errors file."""
     errors_path = options.errors_file or _beside(state, ".errors.ndjson")
     _check_written([*(source.path for source in sources), state, errors_path])
     write_privately()
@@ -82,17 +110,14 @@ def import_files(url: str, options: ImportOptions) -> int:
     except OSError as error:
         why = (error.strerror or str(error)).lower()
         raise CommandFailed(f"cannot use {error.filename}: {why}", exit_code=2) from None
+    return errors_path
+
+
+@contextmanager
+def resumable(state: Path) -> Iterator[None]:
+    """Turn whatever stops an import into CommandFailed."""
     try:
-        for source in sources:  # check all first, so that a corrected command starts clean
-            check_header(source)
-        print_detected(sources)
-        with closing(Ledger(state)) as ledger:
-            try:
-                outcome = asyncio.run(_load(url, options, sources, keys, ledger))
-            finally:
-                _write_errors(ledger, errors_path)
-        if options.update:
-            state.unlink()  # the next update examines every row again
+        yield
     except KeyboardInterrupt:
         raise CommandFailed(f"interrupted; {_RESUME}", exit_code=_INTERRUPTED) from None
     except GaveUp as error:
@@ -101,12 +126,28 @@ def import_files(url: str, options: ImportOptions) -> int:
         raise CommandFailed(str(error), exit_code=2) from None
     except sqlite3.OperationalError as error:
         raise CommandFailed(f"{state}: {error}; {_RESUME}") from None
-    if options.as_json:
-        print_json(outcome, errors_path, update=options.update)
-    else:
-        print_table(outcome, errors_path, update=options.update, bulk=options.initial)
-    print_hints(sources)
-    return _ROWS_FAILED if outcome.failed else 0
+
+
+@contextmanager
+def open_ledger(state: Path, errors_path: Path) -> Iterator[Ledger]:
+    """Yield the ledger, and list its failed rows however the import ends."""
+    with closing(Ledger(state)) as ledger:
+        try:
+            yield ledger
+        finally:
+            _write_errors(ledger, errors_path)
+
+
+@asynccontextmanager
+async def target_of(url: str, options: ImportOptions) -> AsyncIterator[tuple[Api, Meter]]:
+    """Yield a client of the database to import into, and the progress display."""
+    credentials()  # the progress bar would erase a password prompt
+    with metered(quiet=options.as_json) as meter:
+        async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
+            if is_database_optional():
+                await _fall_back_to_only_database(api, meter)
+            await api.wait_for_cluster()
+            yield api, meter
 
 
 async def _fall_back_to_only_database(api: Api, meter: Meter) -> None:
@@ -121,31 +162,31 @@ async def _fall_back_to_only_database(api: Api, meter: Meter) -> None:
         use_database(None)
 
 
-async def _load(
-    url: str, options: ImportOptions, sources: Sequence[Source], keys: _Keys, ledger: Ledger
+async def load(
+    url: str,
+    options: ImportOptions,
+    sources: Sequence[Source],
+    ledger: Ledger,
+    keys: _Keys | None = None,
 ) -> Outcome:
+    """Import ``sources``, or what ``ledger`` says is left of them."""
     began = time.monotonic()
     inputs: list[Input] = [*sources, *foreign_keys(options.foreign_keys, sources, ledger)]
     if options.create_missing_nodes:
         inputs += missing_nodes(inputs, options.missing_labels, ledger)
-    credentials()  # the progress bar would erase a password prompt
-    with metered(quiet=options.as_json) as meter:
-        async with Api(url, patience_s=options.patience_s, waiting=meter.waiting) as api:
-            if is_database_optional():
-                await _fall_back_to_only_database(api, meter)
-            await api.wait_for_cluster()
-            meter.comparing(sum(source.size for source in sources))
-            identified = await identify(inputs, meter.compared)
-            run = _Run(api, ledger, meter, options, identified)
-            identities = {one.identity for one in identified}
-            try:
-                reports, known_before = await run.load(keys)
-            except TooManyFailures:
-                for line in failure_lines(causes_of(ledger.chunks.errors(identities))):
-                    meter.note(line)
-                raise
-            causes = causes_of(ledger.chunks.errors(identities))
-            return Outcome(reports, causes, time.monotonic() - began, api.retried, known_before)
+    async with target_of(url, options) as (api, meter):
+        meter.comparing(sum(source.size for source in sources))
+        identified = await identify(inputs, meter.compared)
+        run = _Run(api, ledger, meter, options, identified)
+        identities = {one.identity for one in identified}
+        try:
+            reports, known_before = await run.load(keys or _Keys({}, {}))
+        except TooManyFailures:
+            for line in failure_lines(causes_of(ledger.chunks.errors(identities))):
+                meter.note(line)
+            raise
+        causes = causes_of(ledger.chunks.errors(identities))
+        return Outcome(reports, causes, time.monotonic() - began, api.retried, known_before)
 
 
 class _Run:
@@ -207,9 +248,9 @@ class _Run:
     async def _bulk_load(self) -> list[FileReport]:
         again = self._options.again or await self._reruns.before_bulk_load()
         require_ends(self._inputs, lambda space: not again and self._ledger.names.has_space(space))
-        load = BulkLoad(self._api, self._ledger, self._meter)
-        await load.begin(again=again)
-        return await load.load(self._loader(carry=load.carry), self._identified)
+        bulk = BulkLoad(self._api, self._ledger, self._meter)
+        await bulk.begin(again=again)
+        return await bulk.load(self._loader(carry=bulk.carry), self._identified)
 
     async def _update(self, keys: _Keys) -> list[FileReport]:
         api, options, ledger = self._api, self._options, self._ledger

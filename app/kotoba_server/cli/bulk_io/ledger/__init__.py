@@ -157,6 +157,10 @@ class Ledger:
         self._db.commit()
 
     @property
+    def is_unfinished_bulk_load(self) -> bool:
+        return self._db.is_bulk_load
+
+    @property
     def is_finished_bulk_load(self) -> bool:
         return self._db.fact("initial") == "done"
 

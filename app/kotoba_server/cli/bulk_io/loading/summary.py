@@ -18,7 +18,16 @@ from kotoba_server.cli.bulk_io.loading.loader import FileReport
 from kotoba_server.cli.bulk_io.planning.derived import file_of, title_of
 from kotoba_server.cli.bulk_io.progress import duration_text
 
-__all__ = ["Cause", "Outcome", "causes_of", "failure_lines", "print_json", "print_table"]
+__all__ = [
+    "Cause",
+    "Outcome",
+    "causes_of",
+    "failure_lines",
+    "json_of",
+    "print_json",
+    "print_table",
+    "printable",
+]
 
 _CAUSES_SHOWN: Final = 8
 _CAUSES_MAX: Final = 1_000
@@ -74,7 +83,12 @@ def failure_lines(causes: Sequence[Cause]) -> list[str]:
             lines.append(f"    and {_rows(more)} like these in {cause.file}")
     if rest := sum(cause.count for cause in causes[_CAUSES_SHOWN:]):
         lines.append(f"  and {_rows(rest)} with other causes")
-    return ["".join(c if c.isprintable() else repr(c)[1:-1] for c in line) for line in lines]
+    return list(map(printable, lines))
+
+
+def printable(text: str) -> str:
+    """Escape the characters of foreign text that would control a terminal."""
+    return "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)
 
 
 def print_table(outcome: Outcome, errors_path: Path, *, update: bool, bulk: bool) -> None:
@@ -144,8 +158,8 @@ def _counts(report: FileReport, *, update: bool) -> dict[str, int]:
     }
 
 
-def print_json(outcome: Outcome, errors_path: Path, *, update: bool) -> None:
-    document: dict[str, Any] = {
+def json_of(outcome: Outcome, errors_path: Path, *, update: bool) -> dict[str, Any]:
+    return {
         "seconds": round(outcome.seconds, 3),
         "requests_repeated": outcome.retried,
         "errors": outcome.failed,
@@ -161,4 +175,7 @@ def print_json(outcome: Outcome, errors_path: Path, *, update: bool) -> None:
             for report in outcome.reports
         ],
     }
+
+
+def print_json(document: dict[str, Any]) -> None:
     print(orjson.dumps(document, option=orjson.OPT_INDENT_2).decode())

@@ -36,6 +36,8 @@ from kotoba_server.command_errors import CommandFailed, Misused
 __all__ = ["sources_of"]
 
 _SCRIPT_SUFFIXES: Final = (".cypher", ".cql", ".cyp")
+_BOLT_URL: Final = re.compile(r"\b(neo4j|bolt)(\+s|\+ssc)?://")
+"""Never quoted in a message, because it may contain a password."""
 _NAMES_MAX: Final = 1_000
 """Column names that are kept to suggest one."""
 
@@ -62,6 +64,10 @@ def sources_of(options: ImportOptions) -> list[Source]:
 
 def _check_spelling(options: ImportOptions) -> None:
     """Refuse options that are wrong whatever the files contain."""
+    if options.from_database or options.from_user or options.from_password_file:
+        raise Misused("--from-database, --from-user and --from-password-file go with --from")
+    if any(map(_BOLT_URL.search, (options.misplaced or "", *options.nodes, *options.edges))):
+        raise CommandFailed("to copy a running database, give its URL with --from", exit_code=2)
     if options.misplaced is not None:
         _refuse_script(Path(options.misplaced))
         name = shlex.quote(options.misplaced)
