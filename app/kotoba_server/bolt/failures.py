@@ -159,6 +159,8 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
     message = problem["detail"]
     if isinstance(error, AlreadyExists) and "existing" in error.extra:
         message = _unique_violation(error.extra)
+    if isinstance(error, DatabaseNotFound) and error.database:  # programs compare all of it
+        message = f"Database does not exist. Database name: '{error.database}'."
     if wording := _wording(error):
         message = f"{wording}{' ' if wording.endswith('.') else ': '}{message}"
     if code is _MAYBE_COMMITTED and "committed" not in error.extra:  # else it has the count
@@ -182,8 +184,6 @@ def _wording(error: KotobaError) -> str:
     """Return the words by which programs know Neo4j's error. They precede our own message."""
     if isinstance(error, CypherError):
         return error.wording or _WORDINGS.get((error.type, error.reason), "")
-    if isinstance(error, DatabaseNotFound) and error.database:
-        return f"Database does not exist. Database name: '{error.database}'"
     if isinstance(error, Unauthorized):
         return "The client is unauthorized due to authentication failure."
     return ""

@@ -128,11 +128,6 @@ async def test_an_error_has_the_neo4j_code_and_message(session, statement, code,
         ),
         ("STOP DATABASE neo4j", UNSUPPORTED, "Unsupported administration command"),
         ("GRANT TRAVERSE ON GRAPH * TO reader", UNSUPPORTED, "Unsupported administration command"),
-        (
-            "USE absent RETURN 1",
-            "ClientError.Database.DatabaseNotFound",
-            "Database does not exist. Database name: 'absent'",
-        ),
     ],
 )
 async def test_only_bolt_puts_the_words_of_neo4j_before_a_message(
@@ -154,6 +149,12 @@ async def test_a_read_fails_only_when_its_rows_are_pulled(session, explicit):
     assert result.keys() == ["ratio"]
     with pytest.raises(Neo4jError, match="by zero"):
         await result.consume()
+
+
+async def test_a_missing_database_has_the_whole_message_of_neo4j(session):
+    with pytest.raises(Neo4jError) as raised:
+        await run(session, "USE absent RETURN 1")
+    assert raised.value.message == "Database does not exist. Database name: 'absent'."
 
 
 async def test_a_write_fails_at_once(session):
