@@ -81,7 +81,7 @@ SLICE_CHANGES: Final = 500
 """Changes decoded or delivered between two yields to the event loop: about 3 ms."""
 
 SUBSCRIBE_S: Final = 5.0
-"""The longest wait for the first closed timestamps of a subscription. They take a few ticks."""
+"""One wait for the first closed timestamps of a subscription, which usually take a few ticks."""
 
 RESOLVED_EVERY_S: Final = 1.0
 """The interval between Resolved events while nothing changes."""
@@ -187,6 +187,8 @@ class Feed:
         self._publish_max = config.limits.event_queue_max // 2
         quarter = config.limits.event_queue_bytes_max // 4
         self._versions = Versions(self._sources, router, engine, quarter)
+        self._latest_start = TIMESTAMP_MAX
+        """The time at which the feed began to wait for closed timestamps, until it starts."""
         self._told_at = 0.0
         """The time at which the last Resolved was published."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -201,36 +203,34 @@ class Feed:
             self._start_catching_up(subscription)
         while True:
             await self._bus.listened()
-            latest_start = await self._subscribe()
+            await self._subscribe()
             await asyncio.wait([self._closed.advanced()], timeout=RESOLVED_EVERY_S)
             await asyncio.sleep(GATHER_S)
             if not self._bus.change_listeners:
+                self._latest_start = TIMESTAMP_MAX
                 continue
             try:
-                await self._publish(latest_start)
+                await self._publish()
             except (HistoryCollected, HistoryLost) as error:
                 self._bus.fail_changes(error)
             except KotobaError as error:
                 log.debug("the feed waits: %s", error.detail)
                 await asyncio.sleep(RETRY_S)
 
-    async def _subscribe(self) -> Timestamp:
+    async def _subscribe(self) -> None:
         """Wait for the closed timestamps, on a server without a replica of the database.
 
-        Returns the latest time at which the feed may start, so that it skips no write made
-        meanwhile.
+        The feed starts no later than the first of these waits, so it skips no write made meanwhile.
         """
-        if self._bus.resolved is not None or not self._closed.awaits(self._groups):
-            return TIMESTAMP_MAX
-        listened_at = self._clock.latest
-        await self._closed.announced(self._groups, within(SUBSCRIBE_S))
-        return listened_at
+        if self._bus.resolved is None and self._closed.awaits(self._groups):
+            self._latest_start = min(self._latest_start, self._clock.latest)
+            await self._closed.announced(self._groups, within(SUBSCRIBE_S))
 
-    async def _publish(self, latest_start: Timestamp) -> None:
+    async def _publish(self) -> None:
         """Publish all changes up to the lowest closed timestamp."""
         bus, clock = self._bus, asyncio.get_running_loop().time
         if bus.resolved is None:
-            self._begin(latest_start)
+            self._begin()
         while bus.resolved is not None and bus.resolved < (upto := self._closed_everywhere()):
             begin = bus.resolved
             changes, reached = await self.gather(begin, upto)
@@ -254,12 +254,12 @@ class Feed:
         for subscription in self._bus.fall_behind(upto):
             self._start_catching_up(subscription)
 
-    def _begin(self, latest: Timestamp) -> None:
-        """Start at the lowest closed timestamp or at ``latest``. All future writes are above it."""
+    def _begin(self) -> None:
+        """Start at or below the lowest closed timestamp. All future writes are above it."""
         now, begins = self._closed_everywhere(), max(self._sources.begins, self._created_at)
         if now and now >= begins:
-            now = min(now, max(latest, begins))
-            self._bus.resolved = now
+            now = min(now, max(self._latest_start, begins))
+            self._bus.resolved, self._latest_start = now, TIMESTAMP_MAX
             self._bus.publish(Resolved(timestamp=now))
 
     def _closed_everywhere(self) -> Timestamp:

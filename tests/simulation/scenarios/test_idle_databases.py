@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from cluster_core.common.hlc import wall_of
+from cluster_core.coordinator.changefeed import feed
 from cluster_core.graph.model.events import Change
 from cluster_core.replication import heartbeats, subscriptions
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
@@ -17,7 +18,7 @@ from cluster_core.replication.rpc import PeerRpc
 from cluster_core.txn import sweep
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.quiescence import until_asleep
-from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, set_links, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -167,3 +168,27 @@ def test_periodic_tasks_do_not_visit_the_replicas_of_idle_databases(monkeypatch)
         assert not visits
 
     play(1, scenario, config=RESTING)
+
+
+def test_a_feed_skips_no_write_however_long_its_subscription_takes(monkeypatch):
+    monkeypatch.setattr(feed, "SUBSCRIBE_S", 0.2)
+
+    async def subscribe(cluster):
+        return cluster.database("shop").subscribe_events(["Change"])
+
+    async def scenario(world):
+        _, holders, (reader, other) = await shop_on_some_servers(world)
+        subscription = await reader.ask(subscribe)
+        set_links(world, reader, other, *holders, cut=True)
+        await asyncio.sleep(0.1)
+        written = await run(holders[0], "shop", WRITE)
+        await asyncio.sleep(2)
+        set_links(world, reader, other, *holders, cut=False)
+
+        async def read(cluster):
+            return await anext(subscription), await anext(subscription)
+
+        start, change = await reader.ask(read)
+        assert start.timestamp < written.timestamp == change.timestamp
+
+    play(1, scenario, config=RESTING, nodes=5)
