@@ -31,6 +31,7 @@ from cluster_core.common.activity import ClientInfo, RunningTransaction, Termina
 from cluster_core.common.deployment import Deployment
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import SearchSchema, default_name
@@ -411,6 +412,13 @@ class Store(Protocol):
 
     def client(self) -> ClientInfo:
         """Return the client that sent the statement."""
+        ...
+
+    def authorize(self, requirements: Requirements) -> None:
+        """Raise Forbidden unless the client has privileges that the text does not show it to need.
+
+        Their revocation then terminates the transaction.
+        """
         ...
 
     # The cluster's transactions, as far as this one's client may see them.

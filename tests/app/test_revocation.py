@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import httpx
 import pytest
 
+from cluster_core.common.config import ImportConfig
 from cluster_core.common.hlc import format_timestamp
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.main import create_app
@@ -65,8 +67,8 @@ class Shop:
 
 
 @asynccontextmanager
-async def open_shop():
-    async with single_node(CONFIG) as cluster:
+async def open_shop(config=CONFIG):
+    async with single_node(config) as cluster:
         gateway = create_app(cluster)
         transport = httpx.ASGITransport(gateway)
         async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
@@ -108,6 +110,17 @@ async def test_a_statement_stops_with_its_key_and_with_no_other_revocation():
         assert [activity.reason for activity in shop.running.values()] == [None]
         await shop.cluster.revoke_key(key.id)
         await require_terminated(shop, task)
+
+
+async def test_an_export_stops_with_a_privilege_that_only_its_arguments_made_it_need(tmp_path):
+    config = replace(CONFIG, imports=ImportConfig(export_folder=str(tmp_path)))
+    async with open_shop(config) as shop:
+        task = await shop.start(f"CALL apoc.export.csv.query('{SLEEP} RETURN 1', 'a.csv', {{}})")
+        while not task.done() and not any(tmp_path.iterdir()):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        await shop.cluster.execute_cypher("REVOKE WRITE ON GRAPH shop FROM clerk")
+        await require_terminated(shop, task)
+        assert not (tmp_path / "a.csv").exists()
 
 
 async def test_an_idle_transaction_is_rolled_back_with_a_privilege_that_it_has_used():

@@ -31,6 +31,7 @@ from cluster_core.common.principals import Privilege
 from cluster_core.common.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.types import NodeId
 from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Terminated
 
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
@@ -148,6 +149,12 @@ class Activity:
         self._statement, self._statement_number = statement, next(self._registry.numbers)
         self.privileges = self.privileges.union(statement.program.requirements.privileges)
         self._statement_began_s = self._registry.clock.steady_s()
+
+    def authorize(self, requirements: Requirements) -> None:
+        """Check privileges that a statement needs only at run time, and count them as used."""
+        requirements.authorize(self.client.principal, self.database)
+        owner = self._outer or self
+        owner.privileges = owner.privileges.union(requirements.privileges)
 
     def end_statement(
         self, statement: Statement, error: BaseException | None, elapsed_ms: float | None = None

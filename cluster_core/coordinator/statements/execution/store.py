@@ -56,6 +56,7 @@ from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
+from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import (
     BatchOutcome,
@@ -439,9 +440,15 @@ class SnapshotStore:
         return await self._context.activity.terminate(self.client(), ids)
 
     def client(self) -> ClientInfo:
+        return self._require_activity().client
+
+    def authorize(self, requirements: Requirements) -> None:
+        self._require_activity().authorize(requirements)
+
+    def _require_activity(self) -> Activity:
         if self.activity is None:
             raise InvalidRequest("a transaction command cannot be replayed")
-        return self.activity.client
+        return self.activity
 
     # Indexes and constraints.
 

@@ -126,7 +126,7 @@ class _Export:
 
     async def to_file(self, texts: _Texts, file: str) -> Pages:
         call = self._call
-        Requirements(("write",)).authorize(call.store.client().principal, call.functions.database)
+        call.store.authorize(Requirements(("write",)))
         try:
             async with aclosing(_joined(texts)) as chunks:
                 await call.store.write_file(file, chunks)

@@ -141,7 +141,7 @@ async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: D
         (it, "CREATED") for subject, it in wanted.items() if subject not in present_subjects
     ]
     if any(index.is_constraint and action != "KEPT" for index, action in actions):
-        Requirements(("constraint",)).authorize(store.client().principal, call.functions.database)
+        store.authorize(Requirements(("constraint",)))
     for index, action in actions:
         if action == "DROPPED":
             await store.drop_index(index)

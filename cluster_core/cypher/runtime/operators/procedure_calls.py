@@ -75,7 +75,7 @@ class _Invocation:
             database = self.store.deployment().database
             if needs.database_in(database) != database:
                 raise argument_error(f"{subject} cannot use another database")
-            needs.authorize(self.store.client().principal, database)
+            self.store.authorize(needs)
         return program
 
     async def run(
