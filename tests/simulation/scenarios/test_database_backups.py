@@ -103,6 +103,32 @@ def test_a_dropped_database_is_restored_from_its_last_backup():
     run(scenario)
 
 
+def test_the_restore_of_a_dropped_database_brings_back_no_grant_or_key():
+    async def scenario(world):
+        site, node = await Site(world).start(shop=1), world.nodes[0]
+
+        async def access():
+            shown = await site.execute("neo4j", "SHOW ROLE clerk PRIVILEGES YIELD graph")
+            keys = await node.ask(lambda cluster: cluster.keys())
+            return {graph for (graph,) in shown}, {key.name for key in keys}
+
+        await node.ask(lambda cluster: cluster.create_key("root", "admin", b"r" * 32))
+        await node.ask(
+            lambda cluster: cluster.create_key("app", "writer", b"a" * 32, databases=["shop"])
+        )
+        await site.execute("neo4j", "CREATE ROLE clerk")
+        await site.execute("neo4j", "GRANT ACCESS ON DATABASE shop, neo4j TO clerk")
+        graphs = await site.save()
+        assert await access() == ({"neo4j", "shop"}, {"root", "app"})
+        await drop(node, "shop")
+        await site.restore(database="shop")
+        await site.restored("shop")
+        await require_served(node, graphs)
+        assert await access() == ({"neo4j"}, {"root"})
+
+    run(scenario)
+
+
 def test_a_backup_of_format_1_is_restored_under_a_new_name():
     async def scenario(world):
         site = Site(world)
