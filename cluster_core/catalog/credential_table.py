@@ -290,7 +290,7 @@ class CredentialTable:
             draft.put(_BORROWED_KEY, labels)
 
     def revoke_database(self, draft: Draft, evaluation: Evaluation, name: str) -> None:
-        """Revoke all that names a database, as part of ``draft``, which drops it."""
+        """Revoke the grants and keys of a database, as part of ``draft``, which drops it."""
         before = self._newest(evaluation)
         accounts = before.accounts.without_database(name)
         if accounts != before.accounts:

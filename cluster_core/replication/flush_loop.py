@@ -1,6 +1,5 @@
 """Flush loop: persists and applies the Readys of all local Raft groups, with group commit.
 
-
 A *flush* handles the Readys of all replicas that have work. Their log entries, votes and applied
 mutations are written as one batch, and their messages leave as one frame per peer. The write-ahead
 log is then synced off the event loop while the next batch accumulates. Acknowledgements, votes and

@@ -18,9 +18,7 @@ from cluster_core.common.metrics import Durations
 from cluster_core.common.ports import Engine, Random
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import NodeId, ReplicaId
-from cluster_core.errors import (
-    KotobaError,
-)
+from cluster_core.errors import KotobaError
 from cluster_core.raft.messages import Message, Vote
 from cluster_core.replication.failover import Failover
 from cluster_core.replication.flush_loop import FlushLoop

@@ -1,6 +1,6 @@
 """Led groups: the groups that a server leads, split by whether a tick has to visit them.
 
-A quiescent leader's log stands still, so one timestamp closes all such groups at once, each at its
+A quiescent leader's log does not grow, so one timestamp closes all such groups at once, each at its
 last index. Beats list them in a form that is encoded and decoded only when it changes. The work of
 a tick is therefore proportional to the active groups.
 """
@@ -39,7 +39,7 @@ class LedGroups:
             replica, index = self._watch.replicas.get(group), None
             self.active.pop(group, None)
             if replica is not None and replica.evaluation is not None:
-                if lists_quiescent and _is_at_rest(replica):
+                if lists_quiescent and _shares_closed_timestamp(replica):
                     index = replica.applied
                 else:
                     self.active[group] = replica
@@ -54,7 +54,7 @@ class LedGroups:
                     quiescent[group] = index
 
 
-def _is_at_rest(leader: Replica) -> bool:
+def _shares_closed_timestamp(leader: Replica) -> bool:
     """True if ``leader`` is quiescent, its members are level, and it may close any timestamp."""
     evaluation = leader.evaluation
     if evaluation is None or not leader.sleeps or leader.raft.level != leader.applied:

@@ -302,7 +302,7 @@ class MvccGarbageCollector:
         """The GC threshold up to which each replica is fully collected."""
         self._watch = host.watch()
         self._due: dict[GroupId, Timestamp] = {}
-        """The time at which a replica needs a look even if it stays quiescent."""
+        """The time at which each replica is visited again, even if it stays quiescent."""
 
     async def run(self) -> None:
         """Maintain all local partitions until cancelled."""

@@ -19,10 +19,7 @@ from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, Random
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
-from cluster_core.errors import (
-    KotobaError,
-    NoLeader,
-)
+from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.raft import Configuration
 from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.replica import Replica, Room
@@ -257,10 +254,10 @@ class ReplicaSet(ABC):
 
         Nothing else can change a term, a role or a configuration.
         """
-        stirred, self._changed_groups = self._changed_groups, set()
+        changed, self._changed_groups = self._changed_groups, set()
         for replica in self._dirty:
-            stirred.add(replica.group)
-        return stirred
+            changed.add(replica.group)
+        return changed
 
     def watch(self) -> Watch:
         """A new watch of the replicas, for a task that lasts as long as this host."""

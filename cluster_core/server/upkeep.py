@@ -73,7 +73,7 @@ class DatabaseUpkeep:
         self._live: set[int] | None = None
         self._watch = server.host.watch()
         self._idle: set[int] = set()
-        """The open databases that were idle at the last full look."""
+        """The open databases that were idle in the previous periodic pass."""
 
     async def run(self) -> None:
         """Look after the databases, until cancelled."""

@@ -126,7 +126,7 @@ class Pins:
         self._databases = databases
         self._is_full = is_full
         self._lowest = Pinned()
-        """The applied lowest pin, as of the last look."""
+        """The applied lowest pin, as of the last :meth:`look`."""
         self._outdated = Selection(router.host.watch(), self._needs_look)
         meta.serve(_PUT, self._serve_put)
         meta.serve(_REMOVE, self._serve_remove)
@@ -170,9 +170,9 @@ class Pins:
 
     async def keep(self, name: str, timestamp: Timestamp | None, deadline: float) -> None:
         """Like :meth:`put`, but an existing pin moves only if ``timestamp`` is later."""
-        there = self._applied().pins.get(name)
+        current = self._applied().pins.get(name)
         await self.put(
-            name, max(there.timestamp, timestamp or 0) if there else timestamp, None, deadline
+            name, max(current.timestamp, timestamp or 0) if current else timestamp, None, deadline
         )
 
     async def advance(
@@ -182,13 +182,13 @@ class Pins:
 
         Returns False if there is no such pin. It is already in effect, so no partition is awaited.
         """
-        there = self._applied().pins.get(name)
-        if there is not None and (always_renews or there.timestamp < timestamp):
+        current = self._applied().pins.get(name)
+        if current is not None and (always_renews or current.timestamp < timestamp):
             request = _PinRequest(
-                name, max(there.timestamp, timestamp), self._config.backup.lease_ms
+                name, max(current.timestamp, timestamp), self._config.backup.lease_ms
             )
             await self._meta.ask(_PUT, request, deadline)
-        return there is not None
+        return current is not None
 
     async def remove(self, name: str, deadline: float) -> PinStatus:
         """Raises NotFound."""
@@ -323,8 +323,8 @@ class Pins:
         return kept_since
 
     def _has(self, evaluation: Evaluation, wanted: Pinned) -> bool:
-        there = pinned(evaluation)
-        return wanted.version <= there.version and there.cluster in ("", self._cluster)
+        current = pinned(evaluation)
+        return wanted.version <= current.version and current.cluster in ("", self._cluster)
 
     def _needs_look(self, replica: Replica) -> bool:
         evaluation = replica.evaluation

@@ -77,7 +77,7 @@ class Listing:
         return list(map(self._listed, live.values()))
 
     def has_stalled_by(self, needed: Timestamp) -> bool:
-        """True if a database has closed no time much after ``needed``.
+        """True if a database's closed timestamp is at most ``STALL_MARGIN`` after ``needed``.
 
         It is then this cluster that keeps a standby at ``needed`` from advancing, for example
         because that database has no leader. A standby does not follow one that is being restored.
