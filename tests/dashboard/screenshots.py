@@ -31,6 +31,11 @@ PROFILED: Final = (
     "PROFILE MATCH (m:Module)<-[:IMPORTS]-(other) WHERE other.name STARTS WITH 'http'\n"
     "RETURN m.name, count(*) AS importers ORDER BY importers DESC LIMIT 10"
 )
+IMPORTS: Final = "{nodeLabels: ['Module'], relationshipTypes: ['IMPORTS']}"
+ANALYSES: Final = (
+    f"CALL algo.louvain({IMPORTS}) YIELD node, communityId SET node.community = communityId",
+    f"CALL algo.pageRank({IMPORTS}) YIELD node, score SET node.rank = round(score, 2)",
+)
 WRITTEN_S: Final = 45.0
 PAUSE_S: Final = 0.02
 
@@ -57,6 +62,10 @@ def photograph(
     with somebody_writing(cluster.urls):
         run(page, QUERY)
         eventually(lambda: MODULE in drawn(page)["nodes"])
+        page.get_by_text("Style", exact=True).click()
+        page.get_by_label("Colour nodes by").select_option("category:community")
+        page.get_by_label("Size nodes by").select_option("scale:rank")
+        page.keyboard.press("Escape")
         eventually(lambda: is_chosen(page))
         take(page, folder, "dashboard")
         page.keyboard.press("Escape")
@@ -91,6 +100,9 @@ async def load(urls: Sequence[str], library: Path) -> None:
         await db.create_index("Module", "name", unique=True)
         cids = await load_vertices(db, graph, lambda _: None)
         await load_edges(db, graph, cids, lambda _: None)
+        for statement in ANALYSES:
+            await db.cypher(statement)
+        await db.create_database("staging")  # with a second database, the page has a selector
 
 
 @contextmanager
