@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import json
 import shlex
 
 import pytest
 from typer.testing import CliRunner
 
+from kotoba_server import cli
 from kotoba_server.cli.client import client_app
 from tests.documents import ROOT, blocks_of
 
@@ -70,7 +72,9 @@ def test_an_unusable_option_is_named(tmp_path, option):
     assert option.partition("=")[0] in f"{result.output}{result.exception}"
 
 
-def test_text_that_the_locale_lacks_is_printed_as_escapes(tmp_path):
+def test_text_that_the_locale_lacks_is_printed_as_escapes(tmp_path, monkeypatch):
     (tmp_path / "a.csv").write_text("name\nZoë\n", encoding="utf-8")
-    result = CliRunner("ascii").invoke(client_app, ["import", "--dry-run", "--nodes=a.csv"])
-    assert (result.exit_code, r'{name: "Zo\u00eb"}' in result.stdout) == (0, True)
+    stdout = io.TextIOWrapper(io.BytesIO(), encoding="ascii", write_through=True)
+    monkeypatch.setattr("sys.stdout", stdout)
+    assert cli.run(client_app, "kotoba", ["import", "--dry-run", "--nodes=a.csv"]) == 0
+    assert rb'{name: "Zo\u00eb"}' in stdout.buffer.getvalue()

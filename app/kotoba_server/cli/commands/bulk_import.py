@@ -46,7 +46,6 @@ from kotoba_server.cli.bulk_io.planning.inputs import sources_of
 from kotoba_server.cli.bulk_io.planning.missing_nodes import missing_nodes, require_ends
 from kotoba_server.cli.bulk_io.planning.preview import (
     dry_run,
-    escape_unprintable,
     print_detected,
     print_hints,
 )
@@ -76,7 +75,6 @@ _RESUME: Final = "run the same command to resume"
 
 def import_files(url: str, options: ImportOptions) -> int:
     """Run the import and return the exit code."""
-    escape_unprintable()
     sources, keys = sources_of(options), _keys(options)
     if options.dry_run:
         is_readable = dry_run(sources, options.foreign_keys, as_json=options.as_json)

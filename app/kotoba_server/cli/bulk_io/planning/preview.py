@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
-import io
-import json
 import sys
 from collections.abc import Sequence
 from contextlib import closing
@@ -28,23 +25,11 @@ from kotoba_server.cli.bulk_io.planning.foreign_keys import foreign_keys
 from kotoba_server.cli.bulk_io.planning.samples import sample_of
 from kotoba_server.command_errors import CommandFailed
 
-__all__ = ["dry_run", "escape_unprintable", "print_detected", "print_hints"]
+__all__ = ["dry_run", "print_detected", "print_hints"]
 
 _SHOWN: Final = 5
 _COLUMNS_SHOWN: Final = 12
 _CHUNK_ROWS: Final = 10_000
-
-
-def escape_unprintable() -> None:
-    """Print the characters that the locale lacks as escapes, which are valid in JSON too."""
-
-    def escaped(error: UnicodeError) -> tuple[str, int]:
-        assert isinstance(error, UnicodeEncodeError)
-        return json.dumps(error.object[error.start : error.end])[1:-1], error.end
-
-    codecs.register_error("kotoba-escape", escaped)
-    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.encoding.startswith("utf"):
-        sys.stdout.reconfigure(errors="kotoba-escape")
 
 
 def print_detected(sources: Sequence[Source]) -> None:
