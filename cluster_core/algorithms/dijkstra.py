@@ -30,6 +30,7 @@ class PathTree(NamedTuple):
     """The previous node on the path; -1 for the source."""
     edges: Array
     """The index in the edge list of the edge from the parent."""
+    source: int
 
 
 def dijkstra_bytes(graph: EdgeList) -> int:
@@ -56,8 +57,9 @@ def dijkstra(lists: Csr, source: int, targets: Array | None) -> Steps[PathTree]:
         np.full(lists.nodes, np.inf),
         np.full(lists.nodes, -1),
         np.full(lists.nodes, -1),
+        source,
     )
-    reached, costs, parents, edges = (it.data for it in tree)
+    reached, costs, parents, edges = (array.data for array in tree[:4])
     costs[source], heap, found = 0, [(0.0, source)], 0
     while heap and found < len(reached):
         cost, node = heappop(heap)

@@ -18,6 +18,7 @@ __all__ = [
     "compressed",
     "firsts",
     "incoming",
+    "random_bits",
     "shuffled",
 ]
 
@@ -139,7 +140,12 @@ def firsts(values: Array) -> Array:
     return mask
 
 
+def random_bits(seed: int) -> np.random.PCG64:
+    """Return a generator. Unlike numpy's distributions, its raw bits never change by release."""
+    return np.random.PCG64(seed % (1 << 64))
+
+
 def shuffled(count: int, seed: int) -> Array:
-    """Return a permutation. Unlike numpy's shuffles, its raw bits are the same in every release."""
-    order: Array = np.random.PCG64(seed % (1 << 64)).random_raw(count).argsort()
+    """Return a permutation."""
+    order: Array = random_bits(seed).random_raw(count).argsort()
     return order

@@ -16,10 +16,21 @@ from cluster_core.algorithms.graph import EdgeList, compressed, firsts, shuffled
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.arrays import Array
 
-__all__ = ["louvain", "louvain_bytes"]
+__all__ = [
+    "BATCH_WORK",
+    "batches_of",
+    "by_community",
+    "consecutive",
+    "contracted",
+    "louvain",
+    "louvain_bytes",
+    "modularity",
+    "move_nodes",
+    "symmetric",
+]
 
 _BATCHES_MIN: Final = 32
-_BATCH_WORK: Final = 400
+BATCH_WORK: Final = 400
 _GAIN_MIN: Final = 1e-12
 """A smaller gain, as a share of the node's degree, may be a rounding error."""
 
@@ -37,25 +48,55 @@ def louvain(
     Direction is ignored. A level ends when a sweep gains at most ``tolerance`` in modularity, and
     the algorithm ends when a level does.
     """
-    matrix = yield from _symmetric(graph)
+    matrix = yield from symmetric(graph)
     members, levels = np.arange(graph.nodes), list[Array]()
     while matrix.nnz and len(levels) < levels_max:
-        communities, gain = yield from _move_nodes(matrix, sweeps_max, tolerance)
+        alone, degrees = np.arange(matrix.shape[0], dtype=np.int32), matrix.sum(axis=1)
+        communities, gain = yield from move_nodes(matrix, degrees, alone, sweeps_max, tolerance)
         if not gain:
             break
-        numbers = (np.bincount(communities) > 0).cumsum() - 1
-        communities = numbers.take(communities).astype(np.int32)
+        communities = consecutive(communities)
         members = communities.take(members)
         levels.append(lowest_members(members))
         if gain <= tolerance:
             break
-        for _ in range(2):  # the columns, and then the rows
-            matrix = _by_community(matrix, communities, int(numbers[-1]) + 1).T.tocsr()
-            yield array_work(graph.edges)
+        matrix = yield from contracted(matrix, communities)
     return levels or [members]
 
 
-def _symmetric(graph: EdgeList) -> Steps[Any]:
+def modularity(graph: EdgeList, communities: Array, resolution: float = 1.0) -> float:
+    """Return the modularity of the undirected graph, or 0 if it has no weight."""
+    weights = np.ones(graph.edges) if graph.weights is None else graph.weights
+    if not (total := weights.sum()):
+        return 0.0
+    one, other = communities.take(graph.sources), communities.take(graph.targets)
+    degrees = np.bincount(one, weights, graph.nodes) + np.bincount(other, weights, graph.nodes)
+    expected = np.square(degrees / (2 * total)).sum()
+    return float(weights[one == other].sum() / total - resolution * expected)
+
+
+def consecutive(communities: Array) -> Array:
+    """Number the communities from 0, without gaps."""
+    numbers = (np.bincount(communities) > 0).cumsum() - 1
+    return numbers.take(communities).astype(np.int32)
+
+
+def contracted(matrix: Any, communities: Array) -> Steps[Any]:
+    """Merge each of the consecutive ``communities`` into one node. This overwrites ``matrix``."""
+    count = int(communities.max()) + 1
+    for _ in range(2):  # the columns, and then the rows
+        work, matrix = array_work(matrix.nnz), by_community(matrix, communities, count).T.tocsr()
+        yield work
+    return matrix
+
+
+def batches_of(nodes: Array, edges: int) -> list[Array]:
+    """Split ``nodes`` into sorted batches, each of which moves at once."""
+    count = min(len(nodes), max(_BATCHES_MIN, edges // STEP_ITEMS))
+    return [np.sort(batch) for batch in np.array_split(nodes, count)] if count else []
+
+
+def symmetric(graph: EdgeList) -> Steps[Any]:
     """Return the undirected weights, scaled so that they add up to 1."""
     matrix = (yield from compressed(graph)).matrix()
     matrix.sum_duplicates()
@@ -65,7 +106,7 @@ def _symmetric(graph: EdgeList) -> Steps[Any]:
     return matrix
 
 
-def _by_community(rows: Any, communities: Array, count: int) -> Any:
+def by_community(rows: Any, communities: Array, count: int) -> Any:
     """Add up the columns of each community. This overwrites ``rows``."""
     parts = rows.data, communities.take(rows.indices), rows.indptr
     summed = type(rows)(parts, shape=(rows.shape[0], count))
@@ -78,23 +119,30 @@ def _modularity(matrix: Any, degrees: Array, communities: Array) -> float:
     return float(matrix.data[is_inner].sum() - np.square(np.bincount(communities, degrees)).sum())
 
 
-def _move_nodes(matrix: Any, sweeps_max: int, tolerance: float) -> Steps[tuple[Array, float]]:
-    """Return the communities of one level, and the modularity that they gain."""
-    count, degrees, loops = matrix.shape[0], matrix.sum(axis=1), matrix.diagonal()
-    communities = np.arange(count, dtype=np.int32)
+def move_nodes(
+    matrix: Any,
+    degrees: Array,
+    communities: Array,
+    sweeps_max: int,
+    tolerance: float,
+    seed: int = 0,
+) -> Steps[tuple[Array, float]]:
+    """Return the communities after the moves of one level, and the modularity that they gain.
+
+    ``degrees`` are scaled by the square root of the resolution.
+    """
+    count, loops = matrix.shape[0], matrix.diagonal()
     first = best = _modularity(matrix, degrees, communities)
     connected = (np.diff(matrix.indptr) > 0).nonzero()[0]
-    batches = min(len(connected), max(_BATCHES_MIN, matrix.nnz // STEP_ITEMS))
     for sweep in range(sweeps_max):
         moved, totals = communities.copy(), np.bincount(communities, degrees, count)
-        for batch in np.array_split(connected.take(shuffled(len(connected), sweep)), batches):
-            nodes = np.sort(batch)
-            links = _by_community(matrix[nodes], moved, count)
+        for nodes in batches_of(connected.take(shuffled(len(connected), seed + sweep)), matrix.nnz):
+            links = by_community(matrix[nodes], moved, count)
             own, degree = moved.take(nodes), degrees.take(nodes)
             moved[nodes] = chosen = _best_communities(links, own, degree, loops.take(nodes), totals)
             np.subtract.at(totals, own, degree)
             np.add.at(totals, chosen, degree)
-            yield _BATCH_WORK + array_work(8 * links.nnz)
+            yield BATCH_WORK + array_work(8 * links.nnz)
         gain = _modularity(matrix, degrees, moved) - best
         if gain > 0:
             communities, best = moved, best + gain

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -10,10 +10,16 @@ from cluster_core.algorithms.graph import EdgeList, Incoming, incoming
 from cluster_core.algorithms.steps import Steps, array_work
 from cluster_core.columns.arrays import Array
 
-__all__ = ["pagerank", "pagerank_bytes", "pagerank_layout"]
+__all__ = ["Ranking", "pagerank", "pagerank_bytes", "pagerank_layout"]
 
 _LEAST: Final = np.finfo(np.float64).smallest_subnormal
 """Replaces a total weight of 0, whose shares are then 0."""
+
+
+class Ranking(NamedTuple):
+    scores: Array
+    iterations: int
+    has_converged: bool
 
 
 def pagerank_bytes(graph: EdgeList) -> int:
@@ -36,7 +42,7 @@ def pagerank(
     iterations_max: int,
     tolerance: float,
     sources: Array | None = None,
-) -> Steps[Array]:
+) -> Steps[Ranking]:
     """Return the score of each node. With ``sources``, random walks restart only at those.
 
     Each iteration passes on the last one's increase of the scores. A node without outgoing weight
@@ -46,11 +52,11 @@ def pagerank(
     matrix, increase = lists.matrix(), np.zeros(lists.nodes)
     increase[slice(None) if sources is None else ranks.take(sources)] = 1 - damping
     scores = increase.copy()
-    for _ in range(iterations_max):
+    for iteration in range(1, iterations_max + 1):
         yield array_work((lists.nodes + len(lists.targets)) // 8)
         increase = matrix @ increase
         increase *= damping
         scores += increase
         if increase.max(initial=0) <= tolerance:
-            break
-    return scores.take(ranks)
+            return Ranking(scores.take(ranks), iteration, has_converged=True)
+    return Ranking(scores.take(ranks), iterations_max, has_converged=False)

@@ -5,13 +5,25 @@ from __future__ import annotations
 import asyncio
 import threading
 import tracemalloc
-from itertools import count
+from functools import partial
+from itertools import count, permutations
 
 import networkx as nx
 import numpy as np
 import pytest
 
-from cluster_core.algorithms import betweenness, components, dijkstra, louvain, pagerank, triangles
+from cluster_core.algorithms import (
+    betweenness,
+    components,
+    degree,
+    dijkstra,
+    fastrp,
+    leiden,
+    louvain,
+    pagerank,
+    similarity,
+    triangles,
+)
 from cluster_core.algorithms.graph import EdgeList
 from cluster_core.algorithms.steps import run_steps
 
@@ -23,7 +35,7 @@ def graph(request, monkeypatch):
     """It has self-loops, parallel edges and isolated nodes. Half are weighted, with many ties."""
     seed = request.param
     if seed % 4 >= 2:
-        for module in (betweenness, components, triangles):
+        for module in (betweenness, components, fastrp, similarity, triangles):
             monkeypatch.setattr(module, "STEP_ITEMS", 40)
         monkeypatch.setattr(betweenness, "_BATCH_ITEMS", 1_000)
     random = np.random.default_rng(seed)
@@ -64,7 +76,16 @@ def in_order(by_node):
 
 
 def ranked(graph, *options):
-    return pagerank.pagerank(finished(pagerank.pagerank_layout(graph)), *options)
+    layout = yield from pagerank.pagerank_layout(graph)
+    return (yield from pagerank.pagerank(layout, *options)).scores
+
+
+def leiden_levels(graph, levels_max=10, resolution=1.0):
+    return (yield from leiden.leiden(graph, levels_max, 1e-7, resolution, 0.01, 0)).levels
+
+
+def embedded(graph):
+    return (yield from fastrp.fastrp(graph, fastrp.Embedding(16, [0, 1, 1], 0.5, -0.5))).T
 
 
 def strong(graph):
@@ -84,6 +105,9 @@ ALGORITHMS = {
         triangles.triangle_counts_bytes,
     ),
     "louvain": (lambda it: louvain.louvain(it, 2, 2, 0), lambda it: louvain.louvain_bytes(it, 2)),
+    "leiden": (lambda it: leiden_levels(it, 2), lambda it: leiden.leiden_bytes(it, 2)),
+    "degree": (degree.degrees, degree.degrees_bytes),
+    "fastrp": (embedded, lambda it: fastrp.fastrp_bytes(it, 16)),
     "betweenness": (
         lambda it: betweenness.betweenness(it, np.arange(min(it.nodes, 30))),
         betweenness.betweenness_bytes,
@@ -167,11 +191,71 @@ def test_louvain_reaches_the_modularity_of_networkx(graph):
     assert reached[-1] > min(nx.community.modularity(theirs, it) for it in found) - 0.03
 
 
-def test_louvain_finds_planted_communities():
+@pytest.mark.parametrize("resolution", [1.0, 2.5])
+def test_leiden_finds_connected_communities_of_high_modularity(graph, resolution):
+    theirs = reference(graph, nx.MultiGraph)
+    communities = finished(leiden_levels(graph, resolution=resolution))[-1]
+    groups = groups_of(communities)
+    assert all(nx.is_connected(theirs.subgraph(group)) for group in groups)
+    quality = partial(nx.community.modularity, theirs, resolution=resolution)
+    assert louvain.modularity(graph, communities, resolution) == pytest.approx(quality(groups))
+    found = (
+        nx.community.louvain_communities(theirs, "weight", resolution, seed=seed)
+        for seed in range(3)
+    )
+    assert quality(groups) > min(map(quality, found)) - 0.03
+
+
+def test_degrees(graph):
+    expected = dict(reference(graph).out_degree(weight="weight"))
+    assert finished(degree.degrees(graph)).tolist() == in_order(expected)
+
+
+def test_jaccard_similarity_is_that_of_networkx():
+    theirs = nx.gnm_random_graph(30, 90, seed=2)
+    graph = EdgeList(30, *np.array(theirs.edges, np.int32).T).undirected()
+    pairs = finished(similarity.similar_pairs(graph, similarity.Comparison(per_node=30)))
+    expected = nx.jaccard_coefficient(theirs, list(permutations(theirs, 2)))
+    assert set(zip(*pairs[:3], strict=True)) == {pair for pair in expected if pair[2]}
+
+
+@pytest.mark.parametrize("metric", similarity.METRICS)
+@pytest.mark.parametrize(("cutoff", "per_node"), [(0.21, 3), (0, -2)])
+def test_similarity_keeps_the_extreme_pairs_of_each_node(graph, metric, cutoff, per_node):
+    kind = nx.DiGraph if graph.weights is None else nx.MultiDiGraph
+    rows = nx.to_numpy_array(reference(graph, kind))
+    nodes = [node for node, row in enumerate(rows) if 2 <= np.count_nonzero(row) <= 6]
+    measure = {
+        "JACCARD": lambda a, b: np.minimum(a, b).sum() / np.maximum(a, b).sum(),
+        "OVERLAP": lambda a, b: np.minimum(a, b).sum() / min(a.sum(), b.sum()),
+        "COSINE": lambda a, b: a @ b / np.linalg.norm(a) / np.linalg.norm(b),
+    }[metric]
+    expected = []
+    for node in nodes:
+        scores = [measure(rows[node], rows[other]) for other in nodes if other != node]
+        scores = sorted((score for score in scores if score >= cutoff), reverse=per_node > 0)
+        expected += scores[: abs(per_node)]
+    comparison = similarity.Comparison(metric, cutoff, 2, 6, per_node)
+    pairs = finished(similarity.similar_pairs(graph, comparison))
+    assert (pairs.similarities.tolist(), pairs.compared) == (pytest.approx(expected), len(nodes))
+    best = finished(similarity.similar_pairs(graph, comparison._replace(overall=4)))
+    assert best.similarities.tolist() == pytest.approx(sorted(expected, reverse=True)[:4])
+
+
+def test_an_embedding_is_nearest_to_one_of_its_own_community():
+    theirs = nx.planted_partition_graph(4, 20, 0.5, 0.01, seed=1)
+    graph = EdgeList(len(theirs), *np.array(theirs.edges, np.int32).T).undirected()
+    vectors = finished(fastrp.fastrp(graph, fastrp.Embedding(64, [0, 1, 1])))
+    distances = np.linalg.norm(vectors[:, None] - vectors, axis=2) + 9 * np.eye(80)
+    assert (distances.argmin(axis=1) // 20 == np.arange(80) // 20).all()
+
+
+def test_louvain_and_leiden_find_planted_communities():
     theirs = nx.planted_partition_graph(8, 40, 0.4, 0.01, seed=1)
     graph = EdgeList(len(theirs), *np.array(theirs.edges, np.int32).T)
     levels = finished(louvain.louvain(graph, 10, 10, 1e-4))
     assert groups_of(levels[-1]) == theirs.graph["partition"]
+    assert groups_of(finished(leiden_levels(graph))[-1]) == theirs.graph["partition"]
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)
@@ -192,15 +276,19 @@ def test_graphs_without_edges_or_weight_have_finite_results(name, nodes, weights
     assert np.isfinite(result).all()
 
 
-@pytest.mark.parametrize("name", [*ALGORITHMS, "dijkstra"])
+@pytest.mark.parametrize("name", [*ALGORITHMS, "dijkstra", "similarity"])
 @pytest.mark.parametrize("is_weighted", [False, True])
 @pytest.mark.parametrize(("nodes", "edges"), [(300, 30_000), (15_000, 15_000)])
 def test_an_algorithm_allocates_no_more_than_it_declares(name, is_weighted, nodes, edges):
     random, ids = np.random.default_rng(0), np.arange(edges)
-    start, size_of = ALGORITHMS.get(name) or (
-        lambda it: cheapest(it, ids, 0),
-        dijkstra.dijkstra_bytes,
-    )
+    start, size_of = {
+        **ALGORITHMS,
+        "dijkstra": (lambda it: cheapest(it, ids, 0), dijkstra.dijkstra_bytes),
+        "similarity": (
+            lambda it: similarity.similar_pairs(it, similarity.Comparison()),
+            lambda it: similarity.similar_pairs_bytes(it, 10),
+        ),
+    }[name]
     ends = random.integers(0, nodes, (2, edges), np.int32)
     graph = EdgeList(nodes, *ends, random.random(edges) if is_weighted else None)
     finished(start(graph.where(ids < 5)._replace(nodes=nodes)))  # imports allocate too

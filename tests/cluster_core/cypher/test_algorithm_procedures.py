@@ -13,7 +13,7 @@ import pytest_asyncio
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.procedures.algo import procedures
+from cluster_core.cypher.procedures.algo import jobs
 from cluster_core.cypher.procedures.algo.options import Selection
 from cluster_core.cypher.procedures.algo.subgraph import checked_weights
 from cluster_core.cypher.runtime.vectors import Nodes
@@ -123,6 +123,38 @@ async def test_triangles_and_communities(node):
     assert {it: ids[-1] for it, ids in levels.items()} == communities
 
 
+async def test_degree_leiden_and_embeddings(node):
+    config = WEIGHTED | {"orientation": "REVERSE"}
+    expected = dict(reference().in_degree(weight="weight"))
+    assert await by_node(node, "degree", "score", config) == expected
+    communities = await by_node(node, "leiden", "communityId", WEIGHTED)
+    assert nx.community.modularity(reference(nx.MultiGraph), groups_of(communities)) > 0.3
+    config = SELECTED | {"embeddingDimension": 64, "iterationWeights": [2]}
+    for number, vector in (await by_node(node, "fastRP", "embedding", config)).items():
+        length = 2 if reference().out_degree(number) else 0
+        assert (len(vector), np.linalg.norm(vector)) == (64, pytest.approx(length))
+
+
+async def test_node_similarity(node):
+    statement = "CALL algo.nodeSimilarity($config) YIELD node1, node2, similarity"
+    config = SELECTED | {"topK": COUNT}
+    rows = await rows_of(node, f"{statement} RETURN node1.i, node2.i, similarity", config=config)
+    sets = {number: set(neighbours) for number, neighbours in reference().adjacency()}
+    assert {(a, b): similarity for a, b, similarity in rows} == {
+        (a, b): len(sets[a] & sets[b]) / len(sets[a] | sets[b])
+        for a in sets
+        for b in sets
+        if a != b and sets[a] & sets[b]
+    }
+
+
+async def test_a_scaler_rescales_the_ranks(node):
+    scores = await by_node(node, "pageRank", "score", {"scaler": "MinMax"})
+    assert (min(scores.values()), max(scores.values())) == (0, 1)
+    scores = await by_node(node, "pageRank", "score", {"scaler": "L1Norm"})
+    assert sum(scores.values()) == pytest.approx(1)
+
+
 DIJKSTRA = """MATCH (n {i: 1}) CALL algo.dijkstra(apoc.map.merge($config, {sourceNode: n}))
     YIELD targetNode, totalCost, costs, path"""
 
@@ -182,7 +214,17 @@ async def test_a_top_k_makes_no_object_for_the_other_nodes(node, monkeypatch):
 
 
 async def test_an_empty_selection_has_no_rows(node):
-    for name in ("pageRank", "betweenness", "wcc", "scc", "louvain", "triangleCount"):
+    for name in (
+        "pageRank",
+        "betweenness",
+        "wcc",
+        "scc",
+        "louvain",
+        "triangleCount",
+        "degree",
+        "leiden",
+        "nodeSimilarity",
+    ):
         assert await rows_of(node, f"CALL algo.{name}({{nodeLabels: 'Unused'}})") == []
     scores = await by_node(node, "pageRank", "score", {"relationshipTypes": []})
     assert scores == pytest.approx(dict.fromkeys(range(COUNT), 0.15))
@@ -307,7 +349,7 @@ async def test_memory_is_counted_before_the_algorithm_starts(monkeypatch):
     async with single_node(ClusterConfig(partition_count=1, limits=limits)) as node:
         await rows_of(node, "UNWIND range(1, 150) AS i CREATE ()-[:R]->()")
         assert len(await rows_of(node, "CALL algo.wcc() YIELD componentId")) == 300
-        monkeypatch.setattr(procedures, "run_steps", None)
+        monkeypatch.setattr(jobs, "run_steps", None)
         with pytest.raises(TooLarge, match="memory"):
             await rows_of(node, "CALL algo.betweenness()")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from typing import Final, NamedTuple
 
@@ -11,11 +11,10 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.arguments import option, strings
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["WEIGHTS", "Options", "Selection"]
+__all__ = ["COMMON", "ORIENTATIONS", "Options", "Selection"]
 
-WEIGHTS: Final = ("relationshipWeightProperty", "defaultWeight")
-_COMMON: Final = ("nodeLabels", "relationshipTypes", "concurrency")
-_ORIENTATIONS: Final = ("NATURAL", "REVERSE", "UNDIRECTED")
+COMMON: Final = ("nodeLabels", "relationshipTypes", "concurrency")
+ORIENTATIONS: Final = ("NATURAL", "REVERSE", "UNDIRECTED")
 _NAMES_MAX: Final = 1_000
 _SHOWN_CHARACTERS: Final = 60
 
@@ -30,6 +29,8 @@ class Selection(NamedTuple):
     default_weight: float | None
     with_relationships: bool = False
     """Keep the id and type of each relationship, for paths."""
+    is_any_number: bool = False
+    """A weight may be negative, and a missing one is NaN."""
 
 
 class Options:
@@ -37,49 +38,66 @@ class Options:
 
     def __init__(self, config: Mapping[str, Datum] | None, *names: str) -> None:
         self.given: Final = config or {}
-        known = sorted((*_COMMON, *names))
+        self.used: Final[dict[str, Datum]] = {}
+        """The options that have been read, with their defaults."""
+        known = sorted(names)
         for name in self.given:
             if name not in known:
                 shown = name[:_SHOWN_CHARACTERS]
                 close = get_close_matches(shown, known, 1, 0.75)
                 hint = f"did you mean `{close[0]}`?" if close else f"use {', '.join(known)}"
-                raise argument_error(f"this algorithm has no option `{shown}`: {hint}")
-        self.count("concurrency", 1)
+                raise argument_error(f"this call has no option `{shown}`: {hint}")
+        if "concurrency" in known:
+            self.count("concurrency", 1)
 
-    def flag(self, name: str) -> bool:
-        return bool(option(self.given, name, Kind.BOOLEAN, False))
-
-    def count(self, name: str, default: int | None) -> Datum:
-        """Return a positive integer, or ``default``."""
-        value = option(self.given, name, Kind.INTEGER, default)
-        if value is not None and value < 1:
-            raise argument_error(f"the option `{name}` must be at least 1, not {value}")
+    def value(self, name: str, kind: Kind, default: Datum = None) -> Datum:
+        value = self.used[name] = option(self.given, name, kind, default)
         return value
 
-    def number(self, name: str, default: float | None, below: float = WEIGHT_MAX) -> Datum:
-        """Return a float that is not negative, or ``default``."""
-        value = option(self.given, name, Kind.INTEGER | Kind.FLOAT, default)
-        if value is not None and not 0 <= value < below:
-            bounds = f"at least 0 and less than {below:g}"
+    def required(self, name: str, kind: Kind) -> Datum:
+        if (value := self.value(name, kind)) in (None, ""):
+            raise argument_error(f"this call needs the option `{name}`")
+        return value
+
+    def flag(self, name: str, default: bool = False) -> bool:
+        return bool(self.value(name, Kind.BOOLEAN, default))
+
+    def count(self, name: str, default: int | None, least: int = 1) -> Datum:
+        """Return an integer that is at least ``least``, or ``default``."""
+        value = self.value(name, Kind.INTEGER, default)
+        if value is not None and value < least:
+            raise argument_error(f"the option `{name}` must be at least {least}, not {value}")
+        return value
+
+    def number(
+        self, name: str, default: float | None, below: float = WEIGHT_MAX, least: float = 0
+    ) -> Datum:
+        """Return a float within the bounds, or ``default``."""
+        value = self.value(name, Kind.NUMBER, default)
+        if value is not None and not least <= value < below:
+            bounds = f"at least {least:g} and less than {below:g}"
             raise argument_error(f"the option `{name}` must be {bounds}, not {value}")
         return value if value is None else float(value)
 
-    def orientation(self) -> str:
-        value: str = option(self.given, "orientation", Kind.STRING, "NATURAL").upper()
-        if value not in _ORIENTATIONS:
-            raise argument_error(f"the option `orientation` takes {', '.join(_ORIENTATIONS)}")
+    def choice(self, name: str, choices: Sequence[str]) -> str:
+        """Return one of the upper-case ``choices``. The first is the default."""
+        value: str = self.value(name, Kind.STRING, choices[0]).upper()
+        if value not in choices:
+            raise argument_error(f"the option `{name}` takes {', '.join(choices)}")
         return value
 
     def selection(self) -> Selection:
-        weight = option(self.given, "relationshipWeightProperty", Kind.STRING, None)
+        weight = self.value("relationshipWeightProperty", Kind.STRING)
         for name in ("defaultWeight", "threshold"):
             if weight is None and self.given.get(name) is not None:
                 raise argument_error(f"the option `{name}` needs `relationshipWeightProperty`")
-        labels, types = self._names("nodeLabels"), self._names("relationshipTypes")
-        return Selection(labels, types, weight, self.number("defaultWeight", None))
+        labels, types = self.names("nodeLabels"), self.names("relationshipTypes")
+        default = self.number("defaultWeight", None) if "defaultWeight" in self.given else None
+        return Selection(labels, types, weight, default)
 
-    def _names(self, name: str) -> tuple[str, ...] | None:
-        value = option(self.given, name, Kind.LIST | Kind.STRING, "*")
+    def names(self, name: str) -> tuple[str, ...] | None:
+        """Return sorted labels or types, or None for all."""
+        value = self.value(name, Kind.LIST | Kind.STRING, ["*"])
         names = [value] if type(value) is str else strings(value, name)
         if len(names) > _NAMES_MAX:
             raise argument_error(f"the option `{name}` takes at most {_NAMES_MAX:,} names")

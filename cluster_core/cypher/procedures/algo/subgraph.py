@@ -48,6 +48,8 @@ class Subgraph:
     """
 
     graph: EdgeList
+    is_symmetric = False
+    """True if :attr:`graph` has each relationship in both directions."""
 
     def __init__(self) -> None:
         self.node_words: Array = np.zeros(0, np.uint64)
@@ -105,6 +107,10 @@ class Subgraph:
         if (indexes := np.concatenate(found)).min(initial=0) < 0:
             raise argument_error(f"a node in `{name}` is deleted, or has none of the `nodeLabels`")
         return indexes
+
+    def features(self, names: Sequence[str]) -> Array:
+        """Return a row of these numeric properties for each node."""
+        raise argument_error("node properties need a named graph: use gds.graph.project()")
 
     def ids(self, words: Array) -> list[EntityId]:
         ids = as_ids(words)
@@ -171,6 +177,9 @@ def not_a_number(selection: Selection) -> CypherError:
 
 
 def checked_weights(selection: Selection, weights: Array, is_missing: Array) -> Array:
+    if selection.is_any_number:
+        weights[is_missing] = np.nan
+        return weights
     if is_missing.any():
         if selection.default_weight is None:
             message = f"a relationship has no weight `{selection.weight}`: set `defaultWeight`"

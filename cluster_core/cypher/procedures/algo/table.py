@@ -1,0 +1,415 @@
+"""The table of algorithms, from which the ``algo.*`` and the ``gds.*`` procedures are generated.
+
+To add one, write a function that checks its options and returns a job, and add a row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from cluster_core.algorithms import components
+from cluster_core.algorithms.betweenness import TooManyPaths, betweenness, betweenness_bytes
+from cluster_core.algorithms.degree import degrees, degrees_bytes
+from cluster_core.algorithms.dijkstra import PathTree, dijkstra, dijkstra_bytes, dijkstra_layout
+from cluster_core.algorithms.fastrp import Embedding, fastrp, fastrp_bytes
+from cluster_core.algorithms.graph import EdgeList, shuffled
+from cluster_core.algorithms.leiden import leiden, leiden_bytes
+from cluster_core.algorithms.louvain import louvain, louvain_bytes, modularity
+from cluster_core.algorithms.pagerank import pagerank, pagerank_bytes, pagerank_layout
+from cluster_core.algorithms.similarity import (
+    METRICS,
+    Comparison,
+    similar_pairs,
+    similar_pairs_bytes,
+)
+from cluster_core.algorithms.steps import Steps
+from cluster_core.algorithms.triangles import triangle_counts, triangle_counts_bytes
+from cluster_core.columns.arrays import Array, gather
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.algo.jobs import (
+    EDGE_BYTES,
+    Algorithm,
+    Input,
+    Job,
+    NodeValues,
+    distribution,
+)
+from cluster_core.cypher.procedures.algo.options import ORIENTATIONS, Options
+from cluster_core.cypher.procedures.arguments import strings
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["BY_NODE", "DIJKSTRA", "NODE_SIMILARITY"]
+
+_NODE_OR_ID: Final = Kind.NODE | Kind.INTEGER | Kind.STRING
+_FACTOR_MAX: Final = 1e6
+_ITERATIONS_MAX: Final = 1_000
+_DIMENSION_MAX: Final = 1 << 16
+_SIMILAR_NODES: Final = 10
+_UP_TO_1: Final = float(np.nextafter(1, 2))
+
+# Centrality.
+
+_SCALERS: Final[dict[str, Callable[[Array], tuple[Datum, Datum]]]] = {
+    "NONE": lambda scores: (scores, 1),
+    "MINMAX": lambda scores: (scores - scores.min(), np.ptp(scores)),
+    "MAX": lambda scores: (scores, scores.max()),
+    "MEAN": lambda scores: (scores - scores.mean(), np.ptp(scores)),
+    "CENTER": lambda scores: (scores - scores.mean(), 1),
+    "STDSCORE": lambda scores: (scores - scores.mean(), scores.std()),
+    "L1NORM": lambda scores: (scores, scores.sum()),
+    "L2NORM": lambda scores: (scores, np.linalg.norm(scores)),
+}
+"""Each returns a dividend and a divisor."""
+
+
+def _scores(scores: Array, **more: Datum) -> NodeValues:
+    return NodeValues([scores], lambda: {"centralityDistribution": distribution(scores), **more})
+
+
+def _page_rank(options: Options) -> Job:
+    damping, scaler = (
+        options.number("dampingFactor", 0.85, 1),
+        options.choice("scaler", [*_SCALERS]),
+    )
+    limits = options.count("maxIterations", 20), options.number("tolerance", 1e-7)
+    orientation = options.choice("orientation", ORIENTATIONS)
+    sources = options.value("sourceNodes", Kind.LIST | _NODE_OR_ID, [])
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        build = pagerank_layout(given.graph)
+        layout = yield from given.subgraph.layout((pagerank, orientation), build)
+        ranking = yield from pagerank(layout, damping, *limits, given.nodes.get("sourceNodes"))
+        scores, divisor = _SCALERS[scaler if given.graph.nodes else "NONE"](ranking.scores)
+        scores = scores / divisor if divisor else np.zeros(len(scores))
+        return _scores(scores, ranIterations=ranking.iterations, didConverge=ranking.has_converged)
+
+    return Job(
+        pagerank_bytes, steps, orientation, {} if sources == [] else {"sourceNodes": sources}
+    )
+
+
+def _betweenness(options: Options) -> Job:
+    size, seed = options.count("samplingSize", None), options.value("samplingSeed", Kind.INTEGER, 0)
+    orientation = options.choice("orientation", ORIENTATIONS)
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        graph = given.graph
+        if graph.weights is not None and not graph.weights.all():
+            raise argument_error("betweenness needs weights above 0")
+        try:
+            found = yield from betweenness(graph, np.sort(shuffled(graph.nodes, seed)[:size]))
+        except TooManyPaths:
+            raise argument_error("two nodes have too many shortest paths to count them") from None
+        is_undirected = orientation == "UNDIRECTED" or given.subgraph.is_symmetric
+        return _scores(found / 2 if is_undirected else found)
+
+    return Job(betweenness_bytes, steps, orientation)
+
+
+def _degree(options: Options) -> Job:
+    def steps(given: Input) -> Steps[NodeValues]:
+        return _scores((yield from degrees(given.graph)))
+
+    return Job(degrees_bytes, steps, options.choice("orientation", ORIENTATIONS))
+
+
+# Communities.
+
+
+class _Groups:
+    """The options and the result that components and communities share."""
+
+    def __init__(self, options: Options, noun: str) -> None:
+        self._noun = noun
+        self._is_consecutive = options.flag("consecutiveIds")
+        self._size_min = options.count(f"min{noun.title()}Size", 1)
+        self._with_levels = noun == "community" and options.flag("includeIntermediateCommunities")
+
+    def of_components(self, groups: Array) -> NodeValues:
+        groups = self._renumbered(groups)
+        return NodeValues([groups], partial(self._sizes, groups), self._large_enough(groups))
+
+    def of_levels(
+        self, graph: EdgeList, levels: list[Array], resolution: float = 1.0, **more: Datum
+    ) -> NodeValues:
+        levels = list(map(self._renumbered, levels))
+
+        def summary() -> dict[str, Datum]:
+            reached = [modularity(graph, level, resolution) for level in levels]
+            progress = {"modularity": reached[-1], "modularities": reached}
+            return self._sizes(levels[-1]) | progress | {"ranLevels": len(levels), **more}
+
+        columns = [levels[-1], np.stack(levels, axis=1) if self._with_levels else None]
+        return NodeValues(columns, summary, self._large_enough(levels[-1]))
+
+    def _renumbered(self, groups: Array) -> Array:
+        """Number groups, which are named after their lowest members, from 0 if that is wanted."""
+        if not self._is_consecutive:
+            return groups
+        return gather((groups == np.arange(len(groups))).cumsum() - 1, groups)
+
+    def _large_enough(self, groups: Array) -> Array | None:
+        return None if self._size_min == 1 else np.bincount(groups).take(groups) >= self._size_min
+
+    def _sizes(self, groups: Array) -> dict[str, Datum]:
+        sizes = (counts := np.bincount(groups))[counts > 0]
+        return {f"{self._noun}Count": len(sizes), f"{self._noun}Distribution": distribution(sizes)}
+
+
+def _wcc(options: Options) -> Job:
+    threshold, groups = options.number("threshold", None), _Groups(options, "component")
+
+    def size_bytes(graph: EdgeList) -> int:
+        filtered = 0 if threshold is None else (1 + EDGE_BYTES) * graph.edges
+        return components.weak_components_bytes(graph) + filtered
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        whole = given.graph
+        graph = whole if threshold is None else whole.where(whole.weights > threshold)
+        return groups.of_components((yield from components.weak_components(graph)))
+
+    return Job(size_bytes, steps)
+
+
+def _scc(options: Options) -> Job:
+    groups = _Groups(options, "component")
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        build = components.strong_components_layout(given.graph)
+        layout = yield from given.subgraph.layout(components.strong_components, build)
+        return groups.of_components((yield from components.strong_components(layout)))
+
+    return Job(components.strong_components_bytes, steps)
+
+
+def _louvain(options: Options) -> Job:
+    levels_max, groups = options.count("maxLevels", 10), _Groups(options, "community")
+    limits = options.count("maxIterations", 10), options.number("tolerance", 1e-4)
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        return groups.of_levels(given.graph, (yield from louvain(given.graph, levels_max, *limits)))
+
+    return Job(partial(louvain_bytes, levels_max=levels_max), steps)
+
+
+def _leiden(options: Options) -> Job:
+    levels_max, groups = options.count("maxLevels", 10), _Groups(options, "community")
+    tolerance, gamma = options.number("tolerance", 1e-4), options.number("gamma", 1.0, _FACTOR_MAX)
+    theta, seed = options.number("theta", 0.01), options.value("randomSeed", Kind.INTEGER, 0)
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        graph = given.graph
+        theta_of_edges = 2 * theta if given.subgraph.is_symmetric else theta
+        levels, is_done = yield from leiden(
+            graph, levels_max, tolerance, gamma, theta_of_edges, seed
+        )
+        return groups.of_levels(graph, levels, gamma, didConverge=is_done, nodeCount=graph.nodes)
+
+    return Job(partial(leiden_bytes, levels_max=levels_max), steps)
+
+
+def _triangle_count(options: Options) -> Job:
+    degree_max = options.count("maxDegree", None)
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        counts = yield from triangle_counts(given.graph, degree_max)
+        total = int(counts[counts > 0].sum()) // 3
+        return NodeValues(
+            [counts], lambda: {"globalTriangleCount": total, "nodeCount": len(counts)}
+        )
+
+    return Job(triangle_counts_bytes, steps)
+
+
+# Similarity and embeddings.
+
+
+def _rank_limit(options: Options, suffix: str, default: int) -> int:
+    """Return ``top…``, or the negated ``bottom…``. Clients send both, one with its default."""
+    least = min(default, 1)
+    top, bottom = (options.count(f"{end}{suffix}", default, least) for end in ("top", "bottom"))
+    if default not in (top, bottom):
+        raise argument_error(f"use `top{suffix}` or `bottom{suffix}`, not both")
+    return int(top if bottom == default else -bottom)
+
+
+def _node_similarity(options: Options) -> Job:
+    comparison = Comparison(
+        options.choice("similarityMetric", METRICS),
+        options.number("similarityCutoff", 1e-42, _UP_TO_1),
+        options.count("degreeCutoff", 1),
+        options.count("upperDegreeCutoff", (1 << 31) - 1),
+        _rank_limit(options, "K", _SIMILAR_NODES),
+        _rank_limit(options, "N", 0),
+    )
+    if options.value("useComponents", Kind.BOOLEAN, False) and not comparison.cutoff:
+        raise argument_error("the option `useComponents` needs a `similarityCutoff` above 0")
+    return Job(
+        partial(similar_pairs_bytes, per_node=comparison.per_node),
+        lambda given: similar_pairs(given.graph, comparison),
+        options.choice("orientation", ORIENTATIONS),
+    )
+
+
+def _fast_rp(options: Options) -> Job:
+    dimension = options.required("embeddingDimension", Kind.INTEGER)
+    if not 1 <= dimension <= _DIMENSION_MAX:
+        raise argument_error(f"the option `embeddingDimension` must be from 1 to {_DIMENSION_MAX}")
+    weights = options.value("iterationWeights", Kind.LIST, [0.0, 1.0, 1.0])
+    if len(weights) > _ITERATIONS_MAX or not all(
+        type(weight) in (int, float) and abs(weight) < _FACTOR_MAX for weight in weights
+    ):
+        bounds = f"at most {_ITERATIONS_MAX} numbers, each within ±{_FACTOR_MAX:g}"
+        raise argument_error(f"the option `iterationWeights` takes {bounds}")
+    features = strings(options.value("featureProperties", Kind.LIST, []), "featureProperties")
+    if (ratio := options.number("propertyRatio", 0.0, _UP_TO_1)) and not features:
+        raise argument_error("the option `propertyRatio` needs `featureProperties`")
+    embedding = Embedding(
+        dimension,
+        weights,
+        options.number("nodeSelfInfluence", 0.0, _FACTOR_MAX),
+        options.number("normalizationStrength", 0.0, 10, -10),
+        int(dimension * ratio),
+        options.value("randomSeed", Kind.INTEGER, 0),
+    )
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        values = given.subgraph.features(features) if features else None
+        vectors = yield from fastrp(given.graph, embedding, values)
+        return NodeValues([vectors], lambda: {"nodeCount": len(vectors)})
+
+    orientation = options.choice("orientation", ORIENTATIONS)
+    return Job(partial(fastrp_bytes, dimension=dimension), steps, orientation)
+
+
+# Paths.
+
+
+def _dijkstra(options: Options) -> Job:
+    orientation = options.choice("orientation", ORIENTATIONS)
+    nodes = {"sourceNode": options.required("sourceNode", _NODE_OR_ID)}
+    named = [name for name in ("targetNode", "targetNodes") if name in options.given]
+    if len(named) > 1:
+        raise argument_error("use `targetNode` or `targetNodes`, not both")
+    nodes |= {name: options.value(name, Kind.LIST | _NODE_OR_ID) for name in named}
+
+    def steps(given: Input) -> Steps[PathTree]:
+        build = dijkstra_layout(given.graph, given.subgraph.relationship_words)
+        layout = yield from given.subgraph.layout((dijkstra, orientation), build)
+        targets = given.nodes[named[0]] if named else None
+        return (yield from dijkstra(layout, int(given.nodes["sourceNode"][0]), targets))
+
+    return Job(dijkstra_bytes, steps, orientation, nodes)
+
+
+_I, _F, _B, _L, _M = Kind.INTEGER, Kind.FLOAT, Kind.BOOLEAN, Kind.LIST, Kind.MAP
+_WEIGHTED: Final = ("relationshipWeightProperty", "defaultWeight")
+_DIRECTED: Final = (*_WEIGHTED, "orientation")
+_SCORE: Final = {"score": _F}
+_CENTRALITY: Final = {"centralityDistribution": _M}
+_COMPONENT: Final = {"componentId": _I}
+_COMPONENTS: Final = {"componentCount": _I, "componentDistribution": _M}
+_COMPONENT_OPTIONS: Final = ("consecutiveIds", "minComponentSize")
+_COMMUNITY: Final = {"communityId": _I, "intermediateCommunityIds": _L}
+_COMMUNITIES: Final = {
+    "modularity": _F,
+    "modularities": _L,
+    "ranLevels": _I,
+    "communityCount": _I,
+    "communityDistribution": _M,
+}
+_COMMUNITY_OPTIONS: Final = (
+    *(*_WEIGHTED, "maxLevels", "tolerance"),
+    *("includeIntermediateCommunities", "consecutiveIds", "minCommunitySize"),
+)
+
+BY_NODE: Final = (
+    Algorithm(
+        "pageRank",
+        "The PageRank of each node.",
+        _page_rank,
+        (*_DIRECTED, "dampingFactor", "maxIterations", "tolerance", "sourceNodes", "scaler"),
+        _SCORE,
+        {"ranIterations": _I, "didConverge": _B, **_CENTRALITY},
+    ),
+    Algorithm(
+        "betweenness",
+        "The betweenness centrality of each node.",
+        _betweenness,
+        (*_DIRECTED, "samplingSize", "samplingSeed"),
+        _SCORE,
+        _CENTRALITY,
+    ),
+    Algorithm("degree", "The degree of each node.", _degree, _DIRECTED, _SCORE, _CENTRALITY),
+    Algorithm(
+        "wcc",
+        "The weakly connected component of each node.",
+        _wcc,
+        (*_WEIGHTED, "threshold", *_COMPONENT_OPTIONS),
+        _COMPONENT,
+        _COMPONENTS,
+    ),
+    Algorithm(
+        "scc",
+        "The strongly connected component of each node.",
+        _scc,
+        _COMPONENT_OPTIONS,
+        _COMPONENT,
+        _COMPONENTS,
+    ),
+    Algorithm(
+        "louvain",
+        "The Louvain community of each node.",
+        _louvain,
+        (*_COMMUNITY_OPTIONS, "maxIterations"),
+        _COMMUNITY,
+        _COMMUNITIES,
+    ),
+    Algorithm(
+        "leiden",
+        "The Leiden community of each node.",
+        _leiden,
+        (*_COMMUNITY_OPTIONS, "gamma", "theta", "randomSeed"),
+        _COMMUNITY,
+        {**_COMMUNITIES, "didConverge": _B, "nodeCount": _I},
+    ),
+    Algorithm(
+        "triangleCount",
+        "The triangles at each node.",
+        _triangle_count,
+        ("maxDegree",),
+        {"triangleCount": _I},
+        {"globalTriangleCount": _I, "nodeCount": _I},
+    ),
+    Algorithm(
+        "fastRP",
+        "The FastRP embedding of each node.",
+        _fast_rp,
+        (
+            *(*_DIRECTED, "embeddingDimension", "iterationWeights", "nodeSelfInfluence"),
+            *("normalizationStrength", "featureProperties", "propertyRatio", "randomSeed"),
+        ),
+        {"embedding": _L},
+        {"nodeCount": _I},
+    ),
+)
+NODE_SIMILARITY: Final = Algorithm(
+    "nodeSimilarity",
+    "The pairs of nodes with the most similar neighbours.",
+    _node_similarity,
+    (
+        *(*_DIRECTED, "similarityMetric", "similarityCutoff", "degreeCutoff", "upperDegreeCutoff"),
+        *("topK", "bottomK", "topN", "bottomN", "useComponents"),
+    ),
+    summary={"nodesCompared": _I, "similarityDistribution": _M},
+)
+DIJKSTRA: Final = Algorithm(
+    "dijkstra",
+    "The cheapest paths from one node.",
+    _dijkstra,
+    (*_DIRECTED, "sourceNode", "targetNode", "targetNodes"),
+)
