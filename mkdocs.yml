@@ -31,6 +31,7 @@ nav:
       - use/search.md
       - use/full-text.md
       - use/algorithms.md
+      - use/gds.md
       - use/drivers.md
       - use/clients.md
       - use/databases.md
@@ -66,6 +67,7 @@ nav:
       - internals/reads.md
       - internals/query-engine.md
       - internals/column-cache.md
+      - internals/named-graphs.md
       - internals/search.md
       - internals/membership.md
       - internals/databases.md

@@ -7,7 +7,7 @@ from typing import Final
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
-from cluster_core.cypher.procedures import PROCEDURES
+from cluster_core.cypher.procedures import GRAPH_FUNCTIONS, PROCEDURES
 from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT
 from tests.tck.notation import canonical, read
@@ -19,8 +19,16 @@ PROCEDURES_TEXT: Final = (ROOT / "docs/use/procedures.md").read_text()
 def test_every_function_is_documented() -> None:
     named = set(re.findall(r"([\w.]+)\(", TEXT))
     for each in (*FUNCTIONS.values(), *AGGREGATES.values()):
-        if not each.name.startswith("apoc."):
+        if not each.name.startswith(("apoc.", "gds.")):
             assert {each.name, f".{each.name.rpartition('.')[2]}"} & named, each.name
+
+
+def test_all_of_gds_is_documented() -> None:
+    """Every part of a name occurs as a word."""
+    words = set(re.findall(r"\w+", (ROOT / "docs/use/gds.md").read_text()))
+    for each in (*PROCEDURES.values(), *FUNCTIONS.values(), *GRAPH_FUNCTIONS.values()):
+        if each.name.startswith("gds."):
+            assert words.issuperset(each.name.split(".")), each.name
 
 
 def test_all_of_apoc_is_documented() -> None:

@@ -6,7 +6,7 @@ therefore never asks for memory and is never refused. The rest is held in reserv
 - A *cache* takes what is free, and shrinks when anything else needs the memory.
 - *Work* (a request, statement or transaction) reserves as it grows, and is refused if the caches
   cannot make room. It waits only while it holds nothing, so no two wait for each other.
-- Search indexes take memory from caches as work does, but keep it.
+- Search indexes and named graphs take memory from caches as work does, but keep it.
 
 Caches and large work leave a margin free, so that they cannot crowd out small work.
 
@@ -39,7 +39,13 @@ log = logging.getLogger("kotoba.memory")
 
 _CacheShare = Literal["record_cache", "column_cache", "search_history"]
 _WorkShare = Literal[
-    "search_indexes", "bodies", "parameters", "queries", "statements", "transactions"
+    "search_indexes",
+    "named_graphs",
+    "bodies",
+    "parameters",
+    "queries",
+    "statements",
+    "transactions",
 ]
 Share = Literal["process", "store", _CacheShare, _WorkShare]
 
@@ -148,7 +154,8 @@ class MemoryBudget:
     @property
     def attainable_bytes(self) -> int:
         """What one cache or request could have once all other work has ended."""
-        return self.capacity_bytes - self.used_bytes["search_indexes"]
+        kept = self.used_bytes["search_indexes"] + self.used_bytes["named_graphs"]
+        return self.capacity_bytes - kept
 
     def metrics(self) -> MemoryMetrics:
         return MemoryMetrics(

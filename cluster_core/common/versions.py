@@ -34,6 +34,9 @@ DATABASES: Final = 9
 ACCOUNTS: Final = 9
 """Users, roles, and API keys that are limited to databases."""
 
+NAMED_GRAPHS: Final = 9
+"""The graph catalog of the ``gds.*`` procedures."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

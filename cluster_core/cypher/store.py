@@ -29,6 +29,7 @@ from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deployment import Deployment
+from cluster_core.common.named_graphs import GraphCatalog
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.requirements import Requirements
@@ -278,6 +279,10 @@ class Store(Protocol):
         """Look up elements by their CIDs."""
         ...
 
+    async def stored_nodes(self, ids: Sequence[EntityId]) -> list[Node | None]:
+        """Look up nodes by storage ids, which may come from an earlier snapshot."""
+        ...
+
     async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
         """For each integer id (:mod:`cluster_core.cypher.ids`), the elements that have it."""
         ...
@@ -408,6 +413,10 @@ class Store(Protocol):
 
     async def listing(self, subject: str, arguments: Sequence[Datum]) -> list[dict[str, Datum]]:
         """Return the users, roles, privileges or databases that the client may see."""
+        ...
+
+    def graph_catalog(self) -> GraphCatalog:
+        """Return the named graphs. A statement that uses them is not replayed."""
         ...
 
     def client(self) -> ClientInfo:

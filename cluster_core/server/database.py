@@ -32,6 +32,7 @@ from cluster_core.common.supervision import Supervisor, Work
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed
+from cluster_core.coordinator.named_graphs import NamedGraphs
 from cluster_core.coordinator.read.follower_reads import FollowerReads
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
@@ -155,6 +156,14 @@ class Database:
         self._wire_writes(delivery, owners)
         self._wire_change_feed()
         self._wire_restores()
+        self._named_graphs = NamedGraphs(
+            self.meta,
+            router,
+            lambda: server.member_directory.members.present,
+            server.memory,
+            limits,
+            server.random,
+        )
 
     def _wire_transactions(self) -> tuple[TwoPhaseCommit, Delivery]:
         """Create two-phase commit, intent resolution and the executors of writes."""
@@ -363,6 +372,7 @@ class Database:
             self.validation,
             self.advisory_locks,
             self.name,
+            self._named_graphs,
         )
         return Statements(context, self._server.budgets.admission)
 
@@ -524,5 +534,6 @@ class Database:
         if "searches" in vars(self):
             await self.searches.close()
         await self.reads.close()
+        self._named_graphs.close()
         self.validation.close()
         await self._resolver.close()

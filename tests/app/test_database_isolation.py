@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import re
 from contextlib import asynccontextmanager
 from typing import Any, NamedTuple
 
@@ -291,8 +292,26 @@ ARGUMENTS = {
 }
 
 
+PROJECT = "CALL gds.graph.project('Item', '*', '*')"
+"""Makes the named graph that :func:`call_of` uses. ``gds.graph.drop`` drops it."""
+
+
+def gds_call_of(name) -> str | None:
+    """Return a call with its required options, if ``name`` is a mode of an algorithm."""
+    if not (found := re.fullmatch(r"gds\.(\w+)\.(stream|stats|write|mutate)(\.estimate)?", name)):
+        return None
+    algorithm, mode, _ = found.groups()
+    options = ["embeddingDimension: 2"] if algorithm == "fastRP" else []
+    if mode in ("write", "mutate"):
+        options.append(f"{mode}Property: '{algorithm}'")
+        options += [f"{mode}RelationshipType: 'LIKE'"] if algorithm == "nodeSimilarity" else []
+    return f"CALL {name}('Item', {{{', '.join(options)}}})"
+
+
 def call_of(procedure, arguments) -> str:
     """Return a statement that calls ``procedure`` with its required arguments."""
+    if call := gds_call_of(procedure.name):
+        return call
     kinds = list(procedure.takes.values())[: len(procedure.takes) - procedure.optional]
     given = [next(text for kind, text in arguments.items() if kind & wanted) for wanted in kinds]
     call = f"CALL {procedure.name}({', '.join(given)})"
@@ -317,6 +336,8 @@ async def test_every_procedure_and_listing_stays_in_its_database():
         }
         succeeded = 0
         for procedure in PROCEDURES.values():
+            if procedure.name.startswith("gds.graph."):
+                await served.cypher(OWN, PROJECT)
             for arguments in (ARGUMENTS, foreign):
                 statement = call_of(procedure, arguments)
                 response = await served.cypher(OWN, statement, parameters={"cid": other.node})

@@ -71,6 +71,7 @@ async def live(world: World) -> None:
         await _administer(node)
         await node.ask(_read_versions)
         await node.ask(_commit_large_transactions)
+        await node.ask(_use_a_named_graph)
         await _roll_back_updates(node, vertices)
         await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
     await read_everywhere(world, reads=8)
@@ -160,6 +161,12 @@ async def _roll_back_updates(node: SimNode, vertices: list[Digest]) -> None:
     await asyncio.sleep(CLOSED_S)
     for vertex in vertices:
         await rolled_back(node, "MATCH (x) WHERE elementId(x) = $x SET x.seen = rand()", x=vertex)
+
+
+async def _use_a_named_graph(cluster: KotobaCluster) -> None:
+    name = {"name": f"of {cluster.node.node_id}"}
+    await cluster.execute_cypher("CALL gds.graph.drop($name, false)", name)
+    await cluster.execute_cypher("RETURN gds.graph.project($name, 1, 2)", name)
 
 
 async def _terminate(cluster: KotobaCluster, *, servers: list[NodeName]) -> None:

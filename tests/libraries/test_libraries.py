@@ -28,6 +28,7 @@ HERE = Path(__file__).parent
 KEY = "k" * 64
 LIBRARIES = {
     "cartography": ("asset_inventory.py", "current"),
+    "graphdatascience": ("graph_analysis.py", "graphdatascience"),
     "graphiti-core": ("agent_memory.py", "current"),
     "langchain-neo4j": ("recipe_assistant.py", "current"),
     "lightrag-hku": ("document_graph.py", "current"),

@@ -10,13 +10,15 @@ from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import check_operands, item_kind, require
 from cluster_core.cypher.errors import argument_error, syntax_error
-from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature
+from cluster_core.cypher.functions import FUNCTIONS, Signature
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.clauses import Subquery
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot, Variable
 from cluster_core.cypher.parser.token_stream import NESTING_MAX, too_deep
 from cluster_core.cypher.parser.unsupported import advice_on
 from cluster_core.cypher.procedures import GRAPH_FUNCTIONS, PROCEDURES, Procedure
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
+from cluster_core.cypher.procedures.signatures import ProceduralAggregate
 from cluster_core.cypher.values import Kind
 
 __all__ = [
@@ -82,13 +84,13 @@ def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expressio
 
 
 def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
-    if call.name in AGGREGATES:
+    if call.name in ALL_AGGREGATES:
         return _aggregate(call, scope, lift)
     if call.name in GRAPH_FUNCTIONS and not call.distinct:
         return _as_subquery(call, GRAPH_FUNCTIONS[call.name], scope, lift)
     function = FUNCTIONS.get(call.name)
     if function is None:
-        hint = advice_on(call.name) or suggestion(call.name, [*FUNCTIONS, *AGGREGATES])
+        hint = advice_on(call.name) or suggestion(call.name, [*FUNCTIONS, *ALL_AGGREGATES])
         if call.name in map(str.lower, PROCEDURES):
             hint = ": it is a procedure, so use CALL … YIELD"
         message = f"there is no function {call.name}(){hint}"
@@ -123,7 +125,12 @@ def _aggregate(call: Call, scope: Scope, lift: Lift | None) -> Expression:
         raise syntax_error("InvalidAggregation", message, call.start)
     if call.name == "count" and not call.arguments and not call.distinct:
         return lift(call)
-    bound = _with_arguments(call, AGGREGATES[call.name], scope, _refuse_inner)
+    if isinstance(function := ALL_AGGREGATES[call.name], ProceduralAggregate):
+        scope.info.privileges = {"access", "read"}.union(scope.info.privileges or ())
+        if call.distinct:
+            message = f"{function.name}() takes no DISTINCT: use it in a preceding WITH"
+            raise syntax_error("InvalidAggregation", message, call.start)
+    bound = _with_arguments(call, function, scope, _refuse_inner)
     built_in = (it for it in bound.walk() if isinstance(it, Call) and "." not in it.name)
     if any(it.name in FUNCTIONS and FUNCTIONS[it.name].random for it in built_in):  # as in Neo4j
         message = "an aggregate's argument cannot be random: compute it in a preceding WITH"
@@ -188,7 +195,7 @@ def _local(variable: Expression, kind: Kind, scope: Scope) -> Slot:
 
 def is_aggregate(expression: Expression) -> bool:
     """Return True if the expression contains an aggregate call."""
-    return any(isinstance(it, Call) and it.name in AGGREGATES for it in expression.walk())
+    return any(isinstance(it, Call) and it.name in ALL_AGGREGATES for it in expression.walk())
 
 
 def is_random(expression: Expression) -> bool:

@@ -13,9 +13,10 @@ from typing import Final
 from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
-from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.values import Kind, kind_of, lacks_properties
 
 __all__ = ["check_operands", "item_kind", "kind", "require"]
@@ -66,7 +67,7 @@ def kind(expression: Expression, info: StatementInfo) -> Kind:
         case expressions.Binary() | expressions.Unary():
             return _RESULTS.get(expression.operator, Kind.BOOLEAN)
         case expressions.Call():
-            return (FUNCTIONS.get(expression.name) or AGGREGATES[expression.name]).gives
+            return (FUNCTIONS.get(expression.name) or ALL_AGGREGATES[expression.name]).gives
         case Nested("FIRST", query):
             return info.kinds[next(iter(query.columns.values()))]
         case Nested():

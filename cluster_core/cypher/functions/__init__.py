@@ -13,6 +13,7 @@ from cluster_core.cypher.functions import (
     apoc,
     conversions,
     elements,
+    gds,
     lists,
     load_csv,
     numbers,
@@ -44,5 +45,5 @@ FUNCTIONS: Final[dict[str, Function]] = {
     for subject in (conversions, elements, lists, load_csv, numbers, points, strings, times)
     for function in subject.TABLE
 }
-FUNCTIONS.update((it.name.lower(), it) for it in (*similarity.TABLE, *apoc.TABLE))
+FUNCTIONS.update((it.name.lower(), it) for it in (*similarity.TABLE, *apoc.TABLE, *gds.TABLE))
 AGGREGATES: Final[dict[str, Aggregate]] = {each.name.lower(): each for each in aggregates.TABLE}

@@ -31,24 +31,12 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
 }
 _BY_KEYS: Final = {keys: advice for advice, phrases in _PHRASES.items() for keys in phrases}
 
-_ALGORITHMS: Final = {
-    **{it: it for it in ("pageRank", "wcc", "scc", "louvain", "betweenness", "triangleCount")},
-    "shortestPath.": "dijkstra",
-    "allShortestPaths.": "dijkstra",
-}
 _NAMES: Final = {
     "apoc.periodic.": "use apoc.periodic.iterate(), or CALL { … } IN TRANSACTIONS",
     "apoc.load.": "use apoc.load.json(), LOAD CSV or `kotoba import`",
     "apoc.": "only a part of APOC is available; SHOW FUNCTIONS and SHOW PROCEDURES list it",
-    "gds.similarity.": "use vector.similarity.cosine() or vector.similarity.euclidean()",
-    **{
-        f"gds.{tier}{theirs}": f"use algo.{ours}({{…}}), which needs no projected graph"
-        for tier in ("", "alpha.", "beta.")
-        for theirs, ours in _ALGORITHMS.items()
-    },
-    "gds.graph.": "the algo.* procedures need no projection: pass nodeLabels and relationshipTypes",
-    "gds.util.": "the algo.* procedures yield the nodes themselves",
-    "gds.": "the Graph Data Science library is not available; SHOW PROCEDURES lists algo.*",
+    **dict.fromkeys(("gds.alpha.", "gds.beta."), "leave out the tier; CALL gds.list() lists GDS"),
+    "gds.": "only a part of GDS is available; CALL gds.list() lists it",
     "genai.": "compute embeddings in the application, and pass them as parameters",
     "graph.": "there are no composite databases",
     "dbms.security.": "write a command, such as CREATE USER, ALTER USER or SHOW USERS",

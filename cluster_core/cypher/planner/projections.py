@@ -9,7 +9,6 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import slots_of
-from cluster_core.cypher.functions import AGGREGATES
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
 from cluster_core.cypher.planner.demand import is_volatile
@@ -17,6 +16,7 @@ from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.runtime.operators import aggregation, rows, sorting
 from cluster_core.scan.plan import OrderBy
 
@@ -133,7 +133,8 @@ def _aggregation(call: Call, builder: PlanBuilder, supply: Supply) -> aggregatio
         assert isinstance(call.arguments[0], Slot)
         return aggregation.Union(call.arguments[0].index)
     arguments = [evaluator_of(argument, builder) for argument in call.arguments]
-    return aggregation.AggregateCall(AGGREGATES[call.name], arguments, call.distinct, call.start)
+    function = ALL_AGGREGATES[call.name]
+    return aggregation.AggregateCall(function, arguments, call.distinct, call.start)
 
 
 def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> None:

@@ -6,13 +6,15 @@ from collections.abc import Mapping
 from typing import Final
 
 from cluster_core.common.deployment import Setting
-from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate, Signature
+from cluster_core.cypher.functions import FUNCTIONS, Signature
 from cluster_core.cypher.functions.descriptions import described
 from cluster_core.cypher.procedures.arguments import strings
-from cluster_core.cypher.procedures.registry import GRAPH_FUNCTIONS, PROCEDURES
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES, GRAPH_FUNCTIONS, PROCEDURES
 from cluster_core.cypher.procedures.signatures import (
     Procedure,
     Records,
+    function_arguments,
+    function_signature,
     type_text,
 )
 from cluster_core.cypher.store import Store
@@ -111,24 +113,25 @@ async def _procedures(store: Store, *user: str | None) -> Records:
 
 
 def _function(it: Signature, roles: list[str]) -> list[Datum]:
-    names = it.argument_names or [f"input{number or ''}" for number in range(len(it.takes))]
-    takes, gives = dict(zip(names, it.takes, strict=True)), type_text(it.gives)
-    listed = ", ".join(f"{name} :: {type_text(kind)}" for name, kind in takes.items())
     return [
-        *(it.name, *described(it), f"{it.name}({listed}) :: {gives}", _is_built_in(it)),
-        *(_fields(takes, {}), gives, isinstance(it, Aggregate)),
+        *(it.name, *described(it), function_signature(it), _is_built_in(it)),
+        *(
+            _fields(function_arguments(it), {}),
+            type_text(it.gives),
+            it.name.lower() in ALL_AGGREGATES,
+        ),
         *(roles, [], False, None),
     ]
 
 
 def _is_built_in(function: Signature) -> bool:
-    """Programs detect APOC by looking for it among the user-defined functions."""
-    return not function.name.startswith("apoc.")
+    """Programs detect a library by looking for it among the user-defined functions."""
+    return not function.name.startswith(("apoc.", "gds."))
 
 
 async def _functions(store: Store, is_built_in: bool | None) -> Records:
     waiting = {name: procedure.as_function for name, procedure in GRAPH_FUNCTIONS.items()}
-    functions = (it for _, it in sorted((FUNCTIONS | AGGREGATES | waiting).items()))
+    functions = (it for _, it in sorted((FUNCTIONS | ALL_AGGREGATES | waiting).items()))
     roles = [role for role, held in (await _executors(store)).items() if "access" in held]
     return (_function(it, roles) for it in functions if is_built_in in (None, _is_built_in(it)))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.cypher.functions import AGGREGATES, Aggregate
 from cluster_core.cypher.procedures import (
     administration,
     database,
@@ -29,9 +30,10 @@ from cluster_core.cypher.procedures.apoc import (
 )
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
 from cluster_core.cypher.procedures.apoc import util as apoc_util
-from cluster_core.cypher.procedures.signatures import Procedure
+from cluster_core.cypher.procedures.gds import library as gds
+from cluster_core.cypher.procedures.signatures import ProceduralAggregate, Procedure
 
-__all__ = ["GRAPH_FUNCTIONS", "PROCEDURES", "register", "unregister"]
+__all__ = ["ALL_AGGREGATES", "GRAPH_FUNCTIONS", "PROCEDURES", "register", "unregister"]
 
 PROCEDURES: Final[dict[str, Procedure]] = {
     procedure.name: procedure
@@ -39,14 +41,19 @@ PROCEDURES: Final[dict[str, Procedure]] = {
         *(administration, database, indexes, schema, search, settings),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
         *(atomic, dynamic, export, load, rewire, type_properties),
-        algo,
+        *(algo, gds),
     )
     for procedure in subject.TABLE
 }
 GRAPH_FUNCTIONS: Final[dict[str, Procedure]] = {
-    function.name.lower(): function for function in (*apoc_schema.FUNCTIONS, *dynamic.FUNCTIONS)
+    function.name.lower(): function
+    for function in (*apoc_schema.FUNCTIONS, *dynamic.FUNCTIONS, *gds.FUNCTIONS)
 }
 """Functions that read the graph or the schema. They have to wait, so they run as procedures."""
+ALL_AGGREGATES: Final[dict[str, Aggregate | ProceduralAggregate]] = {
+    **AGGREGATES,
+    gds.PROJECT.name: gds.PROJECT,
+}
 
 
 def register(procedure: Procedure) -> None:

@@ -21,9 +21,13 @@ __all__ = [
     "Invocation",
     "NodeColumns",
     "Pages",
+    "ProceduralAggregate",
     "Procedure",
     "Records",
+    "RowCollector",
     "built_in",
+    "function_arguments",
+    "function_signature",
     "graph_scan_cost",
     "type_text",
 ]
@@ -163,6 +167,7 @@ class Procedure:
             self.name,
             tuple(self.accepted),
             gives,
+            self.optional,
             description=self.description,
             argument_names=names,
         )
@@ -178,6 +183,43 @@ class Procedure:
         takes = (f"{it}{defaults.get(it, '')} :: {type_text(of)}" for it, of in self.takes.items())
         gives = (f"{it} :: {type_text(of)}" for it, of in self.gives.items())
         return f"{self.name}({', '.join(takes)}) :: ({', '.join(gives)})"
+
+
+class RowCollector(Protocol):
+    """The state of a :class:`ProceduralAggregate` for one group."""
+
+    async def add(self, rows: Iterable[Sequence[Datum]]) -> None:
+        """Add rows of arguments, whose types have not been checked."""
+        ...
+
+    async def result(self) -> Datum: ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProceduralAggregate(Signature):
+    """An aggregate that has to wait, and so gets the context of a procedure."""
+
+    start: Callable[[Invocation], RowCollector]
+
+    @property
+    def as_procedure(self) -> Procedure:
+        """The aggregate of one row. It gives an :class:`Invocation` its name and privileges."""
+        takes, gives = function_arguments(self), {"value": self.gives}
+        return built_in(self.name, takes, gives, self._aggregate, self.description)
+
+    async def _aggregate(self, call: Invocation, *arguments: Datum) -> Records:
+        await (collector := self.start(call)).add([arguments])
+        return [[await collector.result()]]
+
+
+def function_arguments(function: Signature) -> dict[str, Kind]:
+    numbered = [f"input{number or ''}" for number in range(len(function.takes))]
+    return dict(zip(function.argument_names or numbered, function.takes, strict=True))
+
+
+def function_signature(function: Signature) -> str:
+    takes = (f"{name} :: {type_text(kind)}" for name, kind in function_arguments(function).items())
+    return f"{function.name}({', '.join(takes)}) :: {type_text(function.gives)}"
 
 
 def built_in(

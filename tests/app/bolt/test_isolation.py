@@ -36,6 +36,7 @@ from tests.app.test_database_isolation import (
     MARKER,
     OTHER,
     OWN,
+    PROJECT,
     ROOT_KEY,
     call_of,
     tenancy,
@@ -227,6 +228,8 @@ async def test_every_procedure_stays_in_its_database():
     async with connected() as (_, client):
         succeeded = 0
         for procedure in PROCEDURES.values():
+            if procedure.name.startswith("gds.graph."):
+                await client.exchange(query(PROJECT))
             call = call_of(procedure, ARGUMENTS)
             own = await client.exchange(query(call))
             shown(own)

@@ -14,7 +14,8 @@ from tests.documents import ROOT, blocks_of
 
 
 @pytest.mark.parametrize(
-    "page", ["administration.md", "algorithms.md", "cypher.md", "procedures.md", "search.md"]
+    "page",
+    ["administration.md", "algorithms.md", "cypher.md", "gds.md", "procedures.md", "search.md"],
 )
 async def test_the_examples_return_the_documented_results(page: str) -> None:
     text = "".join(blocks_of(ROOT / "docs/use" / page, "cypher"))

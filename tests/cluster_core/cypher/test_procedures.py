@@ -213,14 +213,14 @@ async def test_functions_are_listed_by_origin_and_all_are_described(town):
         "aggregating",
     ]
     assert await rows_of(town, "SHOW ALL FUNCTIONS EXECUTABLE WHERE description = ''") == []
-    for origin, is_apoc in (("BUILT IN", False), ("USER DEFINED", True)):
-        statement = f"SHOW {origin} FUNCTIONS YIELD name RETURN DISTINCT name STARTS WITH 'apoc.'"
-        assert await value_of(town, statement) is is_apoc
+    for origin, is_library in (("BUILT IN", False), ("USER DEFINED", True)):
+        statement = f"SHOW {origin} FUNCTIONS YIELD name RETURN DISTINCT name =~ '(apoc|gds)[.].*'"
+        assert await value_of(town, statement) is is_library
 
 
 async def test_a_listing_can_be_filtered_by_a_column_that_it_does_not_show(town):
     rows = await rows_of(town, "SHOW FUNCTIONS WHERE NOT isBuiltIn")
-    assert {name.partition(".")[0] for name, *_ in rows} == {"apoc"}
+    assert {name.partition(".")[0] for name, *_ in rows} == {"apoc", "gds"}
 
 
 async def test_a_signature_shows_the_default_arguments(town):

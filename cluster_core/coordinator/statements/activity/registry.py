@@ -12,10 +12,11 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from hashlib import sha256
 from itertools import count, islice
 from math import inf, isfinite
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from cluster_core.catalog.principals import Principals
@@ -117,6 +118,8 @@ class Activity:
     on_terminate: Callable[[], None] | None = None
     reason: str | None = None
     """Why the transaction was terminated."""
+    journal: Mapping[Hashable, tuple[object, object]] = MappingProxyType({})
+    """The current statement's changes of named graphs, each with its attempt and its outcome."""
     privileges: frozenset[Privilege | Literal["admin"]] = frozenset()
     """The privileges that its statements have needed."""
 
@@ -149,6 +152,15 @@ class Activity:
         self._statement, self._statement_number = statement, next(self._registry.numbers)
         self.privileges = self.privileges.union(statement.program.requirements.privileges)
         self._statement_began_s = self._registry.clock.steady_s()
+        self.journal = Activity.journal
+
+    @property
+    def statement_number(self) -> int:
+        return self._statement_number
+
+    @property
+    def statement_text(self) -> str:
+        return "" if self._statement is None else self._statement.text
 
     def authorize(self, requirements: Requirements) -> None:
         """Check privileges that a statement needs only at run time, and count them as used."""

@@ -14,6 +14,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.named_graphs import NamedGraphs
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
@@ -55,6 +56,7 @@ class StatementContext:
     validation: ValidationRounds
     advisory_locks: AdvisoryLocks
     database: str
+    named_graphs: NamedGraphs
     speculation: Speculation = field(default_factory=Speculation)
 
     def snapshot_reader(

@@ -14,7 +14,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from msgspec.structs import asdict
 
@@ -30,6 +30,7 @@ from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.deletion import Deletion
+from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.coordinator.statements.execution.schema import Schema, build_progress
 from cluster_core.coordinator.statements.reads.snapshot_reader import (
@@ -56,6 +57,7 @@ from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
+from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import (
@@ -130,6 +132,7 @@ class SnapshotStore:
         self._counters = Counters()
         """Changes of the current statement other than those in the write buffer."""
         self._scanned_before = 0
+        self._graph_catalog: AttemptCatalog | None = None
         self._has_eager_constraints = eager_constraints
         self._attach(snapshot_reader)
 
@@ -293,6 +296,13 @@ class SnapshotStore:
         found = map(known.get, digests)
         return [one if isinstance(one, kind) and not one.deleted else None for one in found]
 
+    async def stored_nodes(self, ids: Sequence[EntityId]) -> list[Node | None]:
+        own = self.cids.by_integer_id  # a new node does not have its storage id yet
+        found = (own.get(integer_id(name, name)) or [self.node(name)] for name in ids)
+        nodes = [cast("Node", elements[0]) for elements in found]
+        await self.load(nodes)
+        return [None if node.deleted else node for node in nodes]
+
     async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
         kind = Node if of == "nodes" else Relationship
         own = [
@@ -389,6 +399,8 @@ class SnapshotStore:
         snapshot_reader = self._context.snapshot_reader(track_reads=True, lasting=True)
         snapshot_reader.begin(self.snapshot_reader.deadline)
         self._scanned_before = self.scanned
+        if self._graph_catalog is not None:
+            self._graph_catalog.cache.clear()
         self._attach(snapshot_reader)
 
     def adopt(self, value: Datum) -> Datum:
@@ -430,6 +442,16 @@ class SnapshotStore:
         return await self.deployment().administration.show(
             subject, arguments, self.client(), deadline
         )
+
+    def graph_catalog(self) -> AttemptCatalog:
+        self._begin_unrepeatable()
+        if (activity := self.activity) is None:
+            raise InvalidRequest("a use of a named graph cannot be replayed")
+        catalog, number = self._graph_catalog, activity.statement_number
+        if catalog is None or catalog.statement_number != number:
+            catalog = AttemptCatalog(self._context.named_graphs, activity, 0, number)
+        self._graph_catalog, catalog.deadline = catalog, self.snapshot_reader.deadline
+        return catalog
 
     # Transaction commands.
 

@@ -107,7 +107,7 @@ async def _oriented(call: Invocation, subgraph: Subgraph, orientation: str) -> E
 def page_rows(columns: Sequence[Array | None]) -> int:
     """Return how many rows of ``columns`` to convert to Python objects at a time."""
     width = sum(column.shape[1] for column in columns if column is not None and column.ndim > 1)
-    return max(_PAGE_VALUES // (_ROW_VALUES + width), 1)
+    return max(_PAGE_VALUES // (_ROW_VALUES + int(width)), 1)
 
 
 def distribution(values: Array) -> dict[str, Datum]:

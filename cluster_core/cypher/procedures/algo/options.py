@@ -36,7 +36,11 @@ class Selection(NamedTuple):
 class Options:
     """Validated access to a configuration map. A null value stands for the default."""
 
-    def __init__(self, config: Mapping[str, Datum] | None, *names: str) -> None:
+    def __init__(
+        self, config: Mapping[str, Datum] | None, *names: str, is_gds: bool = False
+    ) -> None:
+        self.is_gds: Final = is_gds
+        """True for a ``gds.*`` procedure, where an option must mean exactly what it does in GDS."""
         self.given: Final = config or {}
         self.used: Final[dict[str, Datum]] = {}
         """The options that have been read, with their defaults."""

@@ -75,7 +75,8 @@ def _page_rank(options: Options) -> Job:
         options.number("dampingFactor", 0.85, 1),
         options.choice("scaler", [*_SCALERS]),
     )
-    limits = options.count("maxIterations", 20), options.number("tolerance", 1e-7)
+    setup = int(options.is_gds)  # GDS counts the initialization as an iteration
+    limits = options.count("maxIterations", 20) - setup, options.number("tolerance", 1e-7)
     orientation = options.choice("orientation", ORIENTATIONS)
     sources = options.value("sourceNodes", Kind.LIST | _NODE_OR_ID, [])
 
@@ -85,7 +86,8 @@ def _page_rank(options: Options) -> Job:
         ranking = yield from pagerank(layout, damping, *limits, given.nodes.get("sourceNodes"))
         scores, divisor = _SCALERS[scaler if given.graph.nodes else "NONE"](ranking.scores)
         scores = scores / divisor if divisor else np.zeros(len(scores))
-        return _scores(scores, ranIterations=ranking.iterations, didConverge=ranking.has_converged)
+        iterations = setup + ranking.iterations
+        return _scores(scores, ranIterations=iterations, didConverge=ranking.has_converged)
 
     return Job(
         pagerank_bytes, steps, orientation, {} if sources == [] else {"sourceNodes": sources}
@@ -405,7 +407,7 @@ NODE_SIMILARITY: Final = Algorithm(
         *(*_DIRECTED, "similarityMetric", "similarityCutoff", "degreeCutoff", "upperDegreeCutoff"),
         *("topK", "bottomK", "topN", "bottomN", "useComponents"),
     ),
-    summary={"nodesCompared": _I, "similarityDistribution": _M},
+    summary={"nodesCompared": _I, "similarityPairs": _I, "similarityDistribution": _M},
 )
 DIJKSTRA: Final = Algorithm(
     "dijkstra",

@@ -10,11 +10,13 @@ import numpy as np
 
 from cluster_core.columns.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.functions import Aggregate
+from cluster_core.cypher.procedures.signatures import ProceduralAggregate
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, Keep, emptying
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.grouping import Grouper
 from cluster_core.cypher.runtime.operators.accumulators import Counts, IdSets, State, state_of
+from cluster_core.cypher.runtime.operators.collectors import Collectors
 from cluster_core.cypher.runtime.pipeline import (
     FREED_AT_ONCE_BYTES,
     Batches,
@@ -29,7 +31,7 @@ __all__ = ["AggregateCall", "Aggregation", "Group", "RowCount", "Union"]
 class AggregateCall(NamedTuple):
     """An aggregate of the values of its arguments."""
 
-    function: Aggregate
+    function: Aggregate | ProceduralAggregate
     arguments: list[Evaluator]
     distinct: bool
     start: int
@@ -80,6 +82,8 @@ class Group(BatchStage, BlockingStage):
 
     def _state(self, aggregation: Aggregation, keep: Keep) -> State:
         if isinstance(aggregation, AggregateCall):
+            if isinstance(aggregation.function, ProceduralAggregate):
+                return Collectors(self.run, keep, aggregation.function, aggregation.start)
             return state_of(aggregation.function, aggregation.start, self.run, keep)
         if isinstance(aggregation, Union):
             return IdSets(self.run, keep)

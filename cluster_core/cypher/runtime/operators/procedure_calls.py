@@ -23,7 +23,7 @@ from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, kind_of
 
-__all__ = ["CallInTransactions", "ProcedureCall"]
+__all__ = ["CallInTransactions", "ProcedureCall", "ProcedureInvocation"]
 
 _CALL_WORK: Final = 10
 _PREFETCHED_WORK_MAX: Final = 25
@@ -35,7 +35,7 @@ def _work_of(arguments: Iterable[Datum]) -> int:
     return sum(len(it) for it in arguments if type(it) is list or type(it) is dict) // 4
 
 
-class _Invocation:
+class ProcedureInvocation:
     """Implements :class:`~cluster_core.cypher.procedures.Invocation`."""
 
     def __init__(
@@ -110,7 +110,7 @@ class ProcedureCall(Stage):
         run, before = self.run, self.run.passing_bytes
         arguments = await self._coerced([await it.value(run, row) for it in self.arguments])
         invocation, with_arguments = (
-            _Invocation(run, self.procedure, self._yielded),
+            ProcedureInvocation(run, self.procedure, self._yielded),
             run.passing_bytes,
         )
         await run.spend(_CALL_WORK + _work_of(arguments))
@@ -130,7 +130,7 @@ class ProcedureCall(Stage):
         if not self.procedure.gives:
             yield [row]
 
-    async def _pages(self, invocation: _Invocation, arguments: list[Datum]) -> Pages:
+    async def _pages(self, invocation: ProcedureInvocation, arguments: list[Datum]) -> Pages:
         procedure = self.procedure
         if procedure.admin or procedure.privilege == "index":
             client = invocation.store.client()

@@ -1,0 +1,315 @@
+"""The ``gds.<algorithm>.<mode>`` procedures, generated from the table of algorithms.
+
+An algorithm's result has one of three *forms*: values by node, pairs of nodes, or paths. A form
+knows how to stream, write and mutate its results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from cluster_core.algorithms.graph import EdgeList
+from cluster_core.columns.arrays import Array, compute
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.procedures.algo.jobs import (
+    Algorithm,
+    Job,
+    distribution,
+    page_rows,
+    run_job,
+)
+from cluster_core.cypher.procedures.algo.options import Options
+from cluster_core.cypher.procedures.algo.table import BY_NODE, DIJKSTRA, NODE_SIMILARITY
+from cluster_core.cypher.procedures.gds import catalog, paths, stored
+from cluster_core.cypher.procedures.gds.calls import (
+    ESTIMATE,
+    JOB_OPTIONS,
+    TIMES,
+    Stopwatch,
+    estimate,
+    one_row,
+)
+from cluster_core.cypher.procedures.gds.graph import (
+    Relationships,
+    Selected,
+    filled,
+    select,
+    selection_bytes,
+)
+from cluster_core.cypher.procedures.gds.graph_procedures import projected_size
+from cluster_core.cypher.procedures.signatures import Invocation, Pages, Procedure, built_in
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+_I, _S = Kind.INTEGER, Kind.STRING
+_PAGE: Final = 1_000
+_NEUTRAL: Final[dict[str, Datum]] = {"threshold": 0, "labelFilter": [], "seedProperty": ""}
+"""GDS reads these values as the absence of their option, and its client sends some of them."""
+
+
+@dataclass(frozen=True)
+class _Run:
+    """A finished algorithm."""
+
+    call: Invocation
+    mode: str
+    options: Options
+    opened: catalog.Opened
+    subgraph: Selected
+    result: Any
+
+    def target(self, suffix: str) -> str:
+        """Return the option ``writeProperty``, ``mutateRelationshipType`` or the like."""
+        name: str = self.options.used[self.mode + suffix]
+        return name
+
+    async def save(self, edges: Relationships[Array]) -> int:
+        """Write or add relationships between nodes of the subgraph, and return their number."""
+        numbers, name = (
+            self.subgraph.nodes_in_whole.astype(np.int32),
+            self.target("RelationshipType"),
+        )
+        edges = Relationships(
+            numbers.take(edges.sources), numbers.take(edges.targets), edges.properties
+        )
+        if self.mode == "write":
+            return (await stored.write_relationships(self.call, self.opened.graph, name, edges))[0]
+        await catalog.add_type(self.call, self.opened, name, edges)
+        return len(edges.sources)
+
+
+class _Form(NamedTuple):
+    columns: Mapping[str, Kind]
+    """Those of the mode ``stream``, before the algorithm's own."""
+    stream: Callable[[_Run], Pages]
+    summary: Callable[[Any], Mapping[str, Datum]]
+    targets: tuple[str, ...]
+    """The options that ``write`` and ``mutate`` require, without that prefix."""
+    save: Callable[[_Run], Awaitable[int]]
+    saved: str
+    """The column for the result of ``save``."""
+    flags: tuple[str, ...] = ()
+    """The further options of ``write``."""
+
+
+# Values by node.
+
+
+async def _stream_values(run: _Run) -> Pages:
+    columns, _, shown = run.result
+    ids, size = run.subgraph.node_ids, page_rows(columns)
+    for begin in range(0, len(ids), size):
+        page = slice(begin, begin + size)
+        rows = page if shown is None else shown[page].nonzero()[0] + begin
+        nulls = [None] * len(ids[rows])
+        values = [nulls if column is None else column[rows].tolist() for column in columns]
+        await run.call.spend(_PAGE)
+        yield zip(ids[rows].tolist(), *values, strict=True)
+
+
+async def _save_values(run: _Run) -> int:
+    """Intermediate communities, if there are any, take the place of the final ones."""
+    columns, _, shown = run.result
+    values = [column for column in columns if column is not None][-1]
+    indexes, graph, name = run.subgraph.nodes_in_whole, run.opened.graph, run.target("Property")
+    if shown is not None:
+        indexes, values = indexes[shown], values[shown]
+    if run.mode == "write":
+        return await stored.write_properties(run.call, graph, indexes, {name: values})
+    if len(indexes) < len(graph.ids):
+        run.call.keep(len(graph.ids) * values.itemsize * max(values.shape[1:], default=1))
+        values = await compute(values.size, partial(filled, len(graph.ids), indexes, values))
+    await catalog.add_property(run.call, run.opened, name, values, run.subgraph.labels)
+    return len(indexes)
+
+
+_VALUES: Final = _Form(
+    {"nodeId": _I},
+    _stream_values,
+    lambda result: result.summary(),
+    ("Property",),
+    _save_values,
+    "nodePropertiesWritten",
+)
+
+# Pairs.
+
+
+async def _stream_pairs(run: _Run) -> Pages:
+    pairs, ids = run.result, run.subgraph.node_ids
+    for begin in range(0, len(pairs.firsts), _PAGE):
+        firsts, seconds, similarities = (column[begin : begin + _PAGE] for column in pairs[:3])
+        await run.call.spend(_PAGE)
+        yield zip(ids[firsts].tolist(), ids[seconds].tolist(), similarities.tolist(), strict=True)
+
+
+async def _save_pairs(run: _Run) -> int:
+    firsts, seconds, similarities, _ = run.result
+    return await run.save(Relationships(firsts, seconds, {run.target("Property"): similarities}))
+
+
+_PAIRS: Final = _Form(
+    {"node1": _I, "node2": _I, "similarity": Kind.FLOAT},
+    _stream_pairs,
+    lambda pairs: {
+        "nodesCompared": pairs.compared,
+        "similarityPairs": len(pairs.firsts),
+        "similarityDistribution": distribution(pairs.similarities),
+    },
+    ("RelationshipType", "Property"),
+    _save_pairs,
+    "relationshipsWritten",
+)
+
+# Paths.
+
+
+async def _save_paths(run: _Run) -> int:
+    tree = run.result
+    if run.mode == "write":
+        flags = run.options.used["writeNodeIds"], run.options.used["writeCosts"]
+        return await paths.write(
+            run.call, run.subgraph, tree, run.target("RelationshipType"), *flags
+        )
+    sources = np.full(len(tree.reached), tree.source)
+    return await run.save(
+        Relationships(sources, tree.reached, {"totalCost": tree.costs.take(tree.reached)})
+    )
+
+
+_PATHS: Final = _Form(
+    paths.COLUMNS,
+    lambda run: paths.stream(run.call, run.subgraph, run.result),
+    lambda _: {},
+    ("RelationshipType",),
+    _save_paths,
+    "relationshipsWritten",
+    ("writeNodeIds", "writeCosts"),
+)
+
+# Modes.
+
+
+@dataclass(frozen=True)
+class _Mode:
+    """One algorithm in one mode."""
+
+    algorithm: Algorithm
+    form: _Form
+    mode: str
+
+    @property
+    def saves(self) -> bool:
+        return self.mode in ("write", "mutate")
+
+    def plan(self, config: Datum) -> tuple[Options, Job]:
+        """A projection has fixed the orientation and the default weight, except for the degree."""
+        algorithm = self.algorithm
+        fixed = (
+            ("defaultWeight",) if algorithm.name == "degree" else ("defaultWeight", "orientation")
+        )
+        targets = [self.mode + suffix for suffix in self.form.targets if self.saves]
+        flags = self.form.flags if self.mode == "write" else ()
+        given = {
+            name: value
+            for name, value in (config or {}).items()
+            if name not in _NEUTRAL or value not in (None, _NEUTRAL[name])
+        }
+        options = Options(
+            given,
+            *(*JOB_OPTIONS, "nodeLabels", "relationshipTypes", *targets, *flags),
+            *(["writeConcurrency"] if self.mode == "write" else []),
+            *(name for name in algorithm.options if name not in fixed),
+            is_gds=True,
+        )
+        for name in targets:
+            options.required(name, _S)
+        for name in flags:
+            options.flag(name)
+        if algorithm.name == "shortestPath.dijkstra" and not given.keys() & _TARGETS:
+            raise argument_error("this call needs the option `targetNodes`")
+        job = algorithm.plan(options)
+        for name in fixed:
+            options.used.pop(name, None)
+        return options, job
+
+    async def run(self, call: Invocation, name: Datum, config: Datum) -> tuple[_Run, list[int]]:
+        """Also return the milliseconds of the preparation and of the algorithm."""
+        watch, (options, job) = Stopwatch(call), self.plan(config)
+        selection = options.selection()
+        opened = await catalog.open_graph(call, name, options.value("username", _S))
+        subgraph = await select(call, opened.graph, selection)
+        prepared_ms, result = watch.lap(), await run_job(call, job, subgraph)
+        return _Run(call, self.mode, options, opened, subgraph, result), [prepared_ms, watch.lap()]
+
+    async def stream(self, call: Invocation, name: Datum, config: Datum) -> Pages:
+        run, _ = await self.run(call, name, config)
+        async with aclosing(self.form.stream(run)) as pages:
+            async for page in pages:
+                yield page
+
+    async def summarize(self, call: Invocation, name: Datum, config: Datum) -> dict[str, Datum]:
+        run, times = await self.run(call, name, config)
+        watch, graph = Stopwatch(call), run.subgraph.graph
+        row = dict(await compute(graph.nodes + graph.edges, partial(self.form.summary, run.result)))
+        row |= zip(TIMES, [*times, watch.lap()], strict=True)
+        if self.saves:
+            row |= {self.form.saved: await self.form.save(run), f"{self.mode}Millis": watch.lap()}
+        return row | {"configuration": run.options.used}
+
+    async def estimate(self, call: Invocation, graph: Datum, config: Datum) -> dict[str, Datum]:
+        options, job = self.plan(config)
+        nodes, edges = await projected_size(call, graph)
+        shape = np.broadcast_to(np.int32(0), edges * (2 if job.orientation == "UNDIRECTED" else 1))
+        weights = None if options.selection().weight is None else shape
+        size = selection_bytes(nodes, edges) + job.size_bytes(
+            EdgeList(nodes, shape, shape, weights)
+        )
+        return estimate(call, self.algorithm.name, size, nodes, edges)
+
+    def procedures(self) -> Iterator[Procedure]:
+        algorithm, form, mode = self.algorithm, self.form, self.mode
+        name, takes = f"gds.{algorithm.name}.{mode}", {"graphName": _S, "configuration": Kind.MAP}
+        text = f"{algorithm.description} {_ACTIONS[mode]}"
+        if mode == "stream":
+            gives = {**form.columns, **algorithm.columns}
+            yield built_in(name, takes, gives, self.stream, text, {})
+        else:
+            counts = (f"{mode}Millis", form.saved) if self.saves else ()
+            gives = {**algorithm.summary, **dict.fromkeys((*TIMES, *counts), _I)}
+            gives["configuration"] = Kind.MAP
+            yield one_row(name, takes, gives, self.summarize, text, {}, writes=mode == "write")
+        takes = {"graphNameOrConfiguration": _S | Kind.MAP, "algoConfiguration": Kind.MAP}
+        text = f"Estimates the memory of {name}."
+        yield one_row(f"{name}.estimate", takes, ESTIMATE, self.estimate, text, {})
+
+
+_ACTIONS: Final = {
+    "stream": "Yields the results.",
+    "stats": "Yields statistics.",
+    "write": "Writes the results to the database.",
+    "mutate": "Adds the results to the named graph.",
+}
+_TARGETS: Final = ("targetNode", "targetNodes")
+_FROM_ONE: Final = tuple(name for name in DIJKSTRA.options if name not in _TARGETS)
+_FORMS: Final = (
+    *((algorithm, _VALUES) for algorithm in BY_NODE),
+    (NODE_SIMILARITY, _PAIRS),
+    (DIJKSTRA._replace(name="shortestPath.dijkstra"), _PATHS),
+    (DIJKSTRA._replace(name="allShortestPaths.dijkstra", options=_FROM_ONE), _PATHS),
+)
+
+TABLE: Final = tuple(
+    procedure
+    for algorithm, form in _FORMS
+    for mode in _ACTIONS
+    if mode != "stats" or algorithm.summary
+    for procedure in _Mode(algorithm, form, mode).procedures()
+)
