@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from importlib.util import find_spec
-
 import typer
 
+from kotoba_server.cli.bulk_io.bolt_source.driver import import_driver
 from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.options import with_options
-from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["export", "import_"]
 
@@ -61,10 +59,7 @@ def import_(url: str, options: ImportOptions) -> None:
     See docs/use/import-export.md.
     """
     if options.from_url is not None:
-        if find_spec("neo4j") is None:
-            raise CommandFailed(
-                "--from needs Neo4j's driver: pip install 'kotoba-db-cluster[neo4j]'", exit_code=2
-            )
+        import_driver()
         from kotoba_server.cli.commands.bolt_import import import_database
 
         raise typer.Exit(import_database(url, options))

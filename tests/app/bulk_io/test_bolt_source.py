@@ -1,5 +1,6 @@
 """Tests of the parts of ``kotoba import --from`` that need no server."""
 
+import subprocess
 import sys
 
 import pytest
@@ -69,6 +70,17 @@ def test_a_missing_driver_is_named_with_its_extra(monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, "neo4j", None)
     assert run(client_app, "kotoba", ["import", "--from", "neo4j://127.0.0.1"]) == 2
     assert "pip install 'kotoba-db-cluster[neo4j]'" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_the_driver_is_imported_without_data_frame_libraries_which_stay_available():
+    program = (
+        "import sys; from kotoba_server.cli.bulk_io.bolt_source.driver import import_driver;"
+        "import_driver(); from neo4j.vector import Vector;"
+        "assert Vector([0.5], 'f32').to_native() == [0.5];"
+        "assert not {'numpy', 'pandas', 'pyarrow'} & sys.modules.keys(); import numpy"
+    )
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 
 def test_the_datetimes_of_bolt_4_and_vectors_are_converted():
