@@ -41,6 +41,8 @@ def has_caught_up(node: SimNode) -> bool:
 
 async def restart_behind(world: World) -> None:
     group, vertex = max((await at_home(world)).items())
+    await world.nodes[0].ask(lambda cluster: cluster.create_database("idle", 2))
+    await asyncio.sleep(AT_HOME_S)
     late = next(node for node in world.nodes if node is not leading(world, group)[0])
     silenced = silence(world, towards=late)
     await late.stop()
