@@ -40,6 +40,7 @@ nav:
   - Operate:
       - operate/deployment.md
       - operate/docker.md
+      - operate/kubernetes.md
       - operate/cluster.md
       - operate/upgrades.md
       - operate/backup.md

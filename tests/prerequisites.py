@@ -24,6 +24,7 @@ PREREQUISITES: Final = {
     "git-history": "a clone with the commit of the previous release",
     "go": "Debian's golang-go and golang-gopkg-validator.v2-dev",
     "java": "Debian's default-jdk-headless and libjakarta-annotation-api-java",
+    "kubernetes": "helm, kubectl, kube-apiserver, kube-controller-manager and etcd",
     "linux": "Linux, for /proc",
     "prometheus": "Prometheus, with promtool",
     "python3.14": "Python 3.14, as python3.14 on the PATH",

@@ -87,6 +87,7 @@ CLAIMS: Final = (
     Claim("docs/operate/deployment.md", _SYSTEMD, count=13),
     Claim("docs/operate/disaster-recovery.md", "process/test_recover.py", count=10),
     Claim("docs/operate/docker.md", _CONTAINERS, count=17),
+    Claim("docs/operate/kubernetes.md", "kubernetes/test_operations.py"),
     Claim("docs/operate/monitoring.md", _SYSTEMD, begin=("timedatectl ",), count=1),
     Claim("docs/operate/monitoring.md", "test_alerts_document.py", count=10),
     Claim("docs/operate/restore.md", "test_restore_document.py", language="console"),

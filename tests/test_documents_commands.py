@@ -23,7 +23,8 @@ from tests.documents import DOCUMENTS, ROOT, blocks_of
 
 APPS: Final = {"kotoba": client_app, "kotoba-cluster": server_app}
 _OURS: Final = re.compile(
-    r"^(?:\$ )?(?:docker compose .*?exec (?:--?[\w-]+ )*node\d )?(kotoba(?:-cluster)? .*)$"
+    r"^(?:\$ )?(?:docker compose .*?exec (?:--?[\w-]+ )*node\d |kubectl exec \S+ -- )?"
+    r"(kotoba(?:-cluster)? .*)$"
 )
 
 

@@ -47,9 +47,14 @@ def test_an_npm_package_has_the_version(name):
     ("name", "pattern"),
     [
         ("clients/typescript/README.md", r"kotoba-client-(.+)\.tgz"),
+        ("docs/operate/kubernetes.md", r"/kotoba:([0-9.]+)"),
         ("docs/reference/http-api.md", r'"version":"(\d+\.\d+\.\d+)"'),
         ("docs/start/quickstart.md", r"seen by node\d (.+)"),
     ],
 )
 def test_examples_show_the_version(name, pattern):
     assert set(re.findall(pattern, text_of(name))) == {VERSION}
+
+
+def test_the_helm_chart_has_the_version():
+    assert re.findall(r"(?m)^(?:v|appV)ersion: (.+)", text_of("helm/Chart.yaml")) == [VERSION] * 2

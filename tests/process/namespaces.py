@@ -6,14 +6,14 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.prerequisites import missing, require
 
-__all__ = ["NamespaceCluster", "Network", "three_hosts"]
+__all__ = ["NamespaceCluster", "Network", "hosts", "three_hosts"]
 
 PORT: Final = 8080
 BOLT_PORT: Final = 7687
@@ -98,9 +98,13 @@ class NamespaceCluster(LocalCluster):
             node.command = ["ip", "netns", "exec", name, *node.command, bolt]
 
 
+def three_hosts() -> AbstractContextManager[Network]:
+    return hosts(3)
+
+
 @contextmanager
-def three_hosts() -> Iterator[Network]:
-    made = Network(3)
+def hosts(count: int) -> Iterator[Network]:
+    made = Network(count)
     require("root", "ip")
     try:
         try:

@@ -1,0 +1,49 @@
+{{- $urls := list }}
+{{- range until (min .Values.replicas 3 | int) }}
+  {{- $urls = append $urls (printf "https://%s-%d.%s:8080" $.Release.Name . (include "kotoba.domain" $)) }}
+{{- end -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-scale-down
+  labels: {{- include "kotoba.selector" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  template: # without the servers' labels, so that no Service selects it
+    spec:
+      {{- include "kotoba.pod" . | nindent 6 }}
+      restartPolicy: Never
+      # Optional, because Argo CD runs this job before the first installation too.
+      volumes:
+        - name: auth
+          secret:
+            secretName: {{ include "kotoba.authSecret" . }}
+            items: [{key: admin-key, path: admin-key}]
+            optional: true
+        - name: tls
+          secret:
+            secretName: {{ include "kotoba.tlsSecret" . }}
+            items: [{key: ca.crt, path: ca.crt}]
+            optional: true
+      containers:
+        - name: scale-down
+          {{- include "kotoba.container" . | nindent 10 }}
+          command: [sh, -euc, {{ .Files.Get "scale-down.sh" | toJson }}]
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 256Mi}
+          volumeMounts:
+            - {name: auth, mountPath: /auth, readOnly: true}
+            - {name: tls, mountPath: /tls, readOnly: true}
+          env:
+            - name: CURRENT
+              valueFrom: {configMapKeyRef: {name: {{ .Release.Name }}, key: replicas, optional: true}}
+            - {name: WANTED, value: {{ quote .Values.replicas }}}
+            - {name: REPLICATION_FACTOR, value: {{ quote .Values.replicationFactor }}}
+            - {name: RELEASE, value: {{ quote .Release.Name }}}
+            - {name: KOTOBA_URL, value: {{ join "," $urls | quote }}}
+            - {name: KOTOBA_KEY_FILE, value: /auth/admin-key}
+            - {name: KOTOBA_TLS_CA, value: /tls/ca.crt}

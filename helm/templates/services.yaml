@@ -1,0 +1,25 @@
+# Gives each pod a name. Servers must find each other before any of them is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-servers
+  labels: {{- include "kotoba.selector" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "kotoba.selector" . | nindent 4 }}
+  ports:
+    - {name: peers, port: 7080}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "kotoba.selector" . | nindent 4 }}
+  annotations: {{ toJson .Values.service.annotations }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "kotoba.selector" . | nindent 4 }}
+  ports:
+    - {name: https, port: 8080}
+    - {name: bolt, port: 7687}

@@ -1,0 +1,123 @@
+{{- $domain := include "kotoba.domain" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "kotoba.selector" . | nindent 4 }}
+  annotations:
+    kotoba/storage: {{ toJson .Values.storage | quote }} # for checks.yaml
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ .Release.Name }}-servers
+  podManagementPolicy: Parallel # no server is ready before the others have started
+  selector:
+    matchLabels: {{- include "kotoba.selector" . | nindent 6 }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
+  template:
+    metadata:
+      labels: {{- include "kotoba.selector" . | nindent 8 }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "kotoba.pod" . | nindent 6 }}
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- range $key, $otherwise := dict "kubernetes.io/hostname" "DoNotSchedule" "topology.kubernetes.io/zone" "ScheduleAnyway" }}
+        - topologyKey: {{ $key }}
+          whenUnsatisfiable: {{ $otherwise }}
+          maxSkew: 1
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {{- include "kotoba.selector" $ | nindent 14 }}
+        {{- end }}
+      volumes:
+        - name: auth
+          secret:
+            secretName: {{ include "kotoba.authSecret" . }}
+            items: [{key: admin-key, path: admin-key}]
+        - name: tls
+          secret:
+            secretName: {{ include "kotoba.tlsSecret" . }}
+            items: # without the key of the authority
+              - {key: ca.crt, path: ca.crt}
+              - {key: tls.crt, path: tls.crt}
+              - {key: tls.key, path: tls.key}
+      containers:
+        - name: server
+          {{- include "kotoba.container" . | nindent 10 }}
+          resources: {{ toJson .Values.resources }}
+          ports:
+            - {name: https, containerPort: 8080}
+            - {name: bolt, containerPort: 7687}
+            - {name: peers, containerPort: 7080}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: auth, mountPath: /auth, readOnly: true}
+            - {name: tls, mountPath: /tls, readOnly: true}
+          startupProbe: # the conversion of an old data folder may take hours
+            httpGet: {scheme: HTTPS, port: https, path: /livez}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 10800
+          livenessProbe:
+            httpGet: {scheme: HTTPS, port: https, path: /livez}
+            timeoutSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {scheme: HTTPS, port: https, path: /readyz/caught-up}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          lifecycle:
+            preStop: # serves until the Service has stopped sending connections
+              sleep: {seconds: 5}
+          {{- with .Values.envSecret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
+          env:
+            - name: KOTOBA_NODE_ID
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: KOTOBA_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: KOTOBA_MEMORY_BYTES_MAX
+              valueFrom: {resourceFieldRef: {resource: limits.memory}}
+            {{- range list "peers" "partitionCount" "replicationFactor" }}
+            - name: KOTOBA_{{ snakecase . | upper }}
+              valueFrom: {configMapKeyRef: {name: {{ $.Release.Name }}, key: {{ . }}}}
+            {{- end }}
+            - name: PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "kotoba.authSecret" . }}, key: password}}
+            - {name: KOTOBA_AUTH, value: "neo4j/$(PASSWORD)"}
+            - {name: KOTOBA_ADMIN_KEY_FILE, value: /auth/admin-key}
+            # A folder of its own, because the server cannot make the volume's root private.
+            - {name: KOTOBA_DATA_DIR, value: /data/store}
+            - {name: KOTOBA_ADDRESS, value: "0.0.0.0:8080"}
+            - {name: KOTOBA_PEER_ADDRESS, value: "0.0.0.0:7080"}
+            - {name: KOTOBA_BOLT_ADDRESS, value: "0.0.0.0:7687"}
+            - {name: KOTOBA_ADVERTISE, value: "$(KOTOBA_NODE_ID).{{ $domain }}:8080"}
+            {{- with .Values.service.externalHost }}
+            - {name: KOTOBA_BOLT_ADVERTISE, value: "{{ . }}:7687"}
+            {{- end }}
+            - {name: KOTOBA_ALLOWED_HOSTS, value: {{ include "kotoba.hosts" . | quote }}}
+            - {name: KOTOBA_FORWARD, value: "true"}
+            - {name: KOTOBA_TLS_CA, value: /tls/ca.crt}
+            - {name: KOTOBA_TLS_CERT, value: /tls/tls.crt}
+            - {name: KOTOBA_TLS_KEY, value: /tls/tls.key}
+            - {name: KOTOBA_TLS_SHARED_NAME, value: "*.{{ $domain }}"}
+            # For `kubectl exec POD -- kotoba`.
+            - {name: KOTOBA_URL, value: "https://$(KOTOBA_ADVERTISE)"}
+            - {name: KOTOBA_KEY_FILE, value: /auth/admin-key}
+            {{- range $name, $value := .Values.env }}
+            - {name: {{ quote $name }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}}
+            {{- end }}

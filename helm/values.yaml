@@ -1,0 +1,55 @@
+# See docs/operate/kubernetes.md.
+
+image:
+  repository: "" # required, because no image is published
+  tag: "" # default: the chart's appVersion
+  pullSecrets: [] # names of Secrets
+
+# The number of servers. Raising it adds servers; lowering it first moves their data to the others.
+replicas: 3
+
+# These two are fixed when the cluster is created.
+partitionCount: 64
+replicationFactor: 3
+
+storage:
+  size: 20Gi
+  className: "" # default: the cluster's default class
+
+# The memory limit is each server's memory budget.
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+
+auth:
+  # A Secret with `password`, for the user neo4j, and `admin-key`. Default: a generated one.
+  existingSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. Default: a generated one.
+  existingSecret: ""
+  # Raise this to renew the generated certificate.
+  serial: 1
+
+service:
+  type: ClusterIP
+  annotations: {}
+  # The DNS name of a load balancer. It is added to the certificate, and drivers are routed to it.
+  externalHost: ""
+
+# Further settings of docs/configuration.md, such as KOTOBA_BACKUP_TARGETS.
+# The schema refuses those that the chart sets.
+env: {}
+# A Secret with further variables, such as the credentials of a bucket.
+envSecret: ""
+
+# A PodMonitor and the alert rules, for the Prometheus Operator.
+monitoring:
+  enabled: false
+  keySecret: "" # a Secret whose `key` is an API key of the role reader
+  labels: {} # those by which your Prometheus selects both objects
+
+serviceAccountName: ""
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []

@@ -1,0 +1,127 @@
+"""Tests the Helm chart against a real API server. No server process runs here."""
+
+import json
+import re
+
+import pytest
+import yaml
+from cryptography import x509
+
+from kotoba_server.settings import NodeSettings
+from tests.documents import ROOT
+from tests.kubernetes.control_plane import WITHIN_S
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+
+IMAGE = "--set image.repository=registry.example/kotoba"
+OWN_SECRETS = "--set auth.existingSecret=my-auth --set tls.existingSecret=my-tls"
+INSTALL = f"helm install graph ./helm {IMAGE}"
+UPGRADE = "helm upgrade graph ./helm --reset-then-reuse-values --no-hooks"
+UNINSTALL = "helm uninstall graph --cascade foreground --wait"
+TEMPLATE = f"helm template graph ./helm {IMAGE}"
+
+
+def install(namespace, options="", pods=3):
+    namespace.do(f"{INSTALL} {options}")
+    eventually(lambda: len(namespace.uids("pods")) == pods, WITHIN_S, "admitted pods")
+
+
+def secrets_of(namespace):
+    return namespace.secret("graph-auth") | namespace.secret("graph-tls")
+
+
+def rendered(namespace, options=""):
+    text = namespace.do(f"{TEMPLATE} {OWN_SECRETS} {options}")
+    return {document["kind"]: document for document in yaml.safe_load_all(text) if document}
+
+
+def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
+    values = {
+        "image": {"tag": "1", "pullSecrets": ["registry"]},
+        "storage": {"size": "1024Gi", "className": "ssd"},
+        "service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "externalHost": "g.example"},
+        "env": {"KOTOBA_HISTORY_RETENTION_MS": 604_800_000, "KOTOBA_LOG_FORMAT": "json"},
+        "envSecret": "bucket",
+        "serviceAccountName": "default",
+        "podAnnotations": {"a": "b"},
+        "nodeSelector": {"disk": "ssd"},
+        "tolerations": [{"key": "database", "operator": "Exists"}],
+    }
+    (namespace.folder / "values.json").write_text(json.dumps(values))
+    namespace.do(f"helm lint --strict ./helm {IMAGE} {OWN_SECRETS} --values values.json")
+    install(namespace, "--values values.json")
+    namespace.do(UPGRADE)
+    # The namespace warns about a pod template that it would refuse.
+    namespace.do("helm get hooks graph | kubectl create --warnings-as-errors --dry-run=server -f -")
+    assert "PodSecurity" in namespace.refusal("kubectl run plain --image=registry.example/kotoba")
+
+    (container,) = namespace.find("pods/graph-0")["spec"]["containers"]
+    variables = {entry["name"]: entry.get("value") for entry in container["env"]}
+    assert variables["KOTOBA_HISTORY_RETENTION_MS"] == "604800000"
+    settings = {f"KOTOBA_{name.upper()}" for name in NodeSettings.model_fields}
+    assert variables.keys() - settings == {"PASSWORD", "KOTOBA_URL", "KOTOBA_KEY_FILE"}
+
+
+def test_generated_secrets_survive_upgrades_and_a_reinstallation(namespace):
+    install(namespace)
+    first = secrets_of(namespace)
+    namespace.do(f"{UPGRADE} --set replicas=5 --set image.tag=next")
+    assert secrets_of(namespace) == first
+    namespace.do(UNINSTALL)
+    install(namespace, "--set replicas=5", pods=5)
+    assert secrets_of(namespace) == first
+
+    namespace.do(f"{UPGRADE} --set tls.serial=2")
+    renewed = secrets_of(namespace)
+    assert {key for key in first if first[key] != renewed[key]} == {"tls.crt", "tls.key"}
+    authority = x509.load_pem_x509_certificate(first["ca.crt"])
+    x509.load_pem_x509_certificate(renewed["tls.crt"]).verify_directly_issued_by(authority)
+    assert "ca.key" not in json.dumps(namespace.find("pods/graph-0")["spec"])
+
+
+def test_a_rendering_without_the_cluster_generates_no_secret(namespace):
+    for options in ("", "--set auth.existingSecret=my-auth", "--set tls.existingSecret=my-tls"):
+        assert "set auth.existingSecret and tls" in namespace.refusal(f"{TEMPLATE} {options}")
+    objects = rendered(namespace)
+    assert "Secret" not in objects
+    assert not re.search("graph-(auth|tls)", json.dumps(objects))
+    assert objects == rendered(namespace)
+
+
+def test_scaling_lists_every_pod_as_a_peer_and_restarts_none(namespace):
+    one, five = (rendered(namespace, f"--set replicas={count}") for count in (1, 5))
+    assert one["StatefulSet"]["spec"]["template"] == five["StatefulSet"]["spec"]["template"]
+    peers = five["ConfigMap"]["data"]["peers"].split(",")
+    assert [peer.partition(".")[0] for peer in peers] == [f"graph-{n}" for n in range(5)]
+
+
+def test_the_alerts_are_those_of_the_monitoring_folder(namespace):
+    objects = rendered(namespace, "--set monitoring.enabled=true --set monitoring.keySecret=key")
+    alerts = yaml.safe_load((ROOT / "monitoring/alerts.yml").read_text())
+    assert objects["PrometheusRule"]["spec"] == alerts
+
+
+def test_harmful_changes_are_refused(namespace):
+    assert "no image is published" in namespace.refusal("helm install graph ./helm")
+    install(namespace, "--set replicas=5", pods=5)
+    for change, reason in {
+        "replicas=2": "cannot fall below the replication factor of 3",
+        "replicas=0": "/replicas",
+        "replica=3": "'replica' not allowed",
+        "partitionCount=6": "partitionCount is fixed at 64",
+        "replicationFactor=5": "replicationFactor is fixed at 3",
+        "storage.size=50Gi": "cannot change its storage",
+        "storage.className=ssd": "cannot change its storage",
+        "env.KOTOBA_DATA_DIR=/data/other": "/env/KOTOBA_DATA_DIR",
+        "env.KOTOBA_PEERS=other:7080": "/env/KOTOBA_PEERS",
+        "resources.limits.memory=null": "/resources",
+    }.items():
+        assert reason in namespace.refusal(f"{UPGRADE} --set {change}"), change
+    namespace.do(f"helm install beside ./helm {IMAGE} --dry-run=server")
+
+    namespace.do(UNINSTALL)
+    assert "start it with replicas=5" in namespace.refusal(INSTALL)
+    assert "uninstalled release graph" in namespace.refusal(f"helm install renamed ./helm {IMAGE}")
+    namespace.do("kubectl delete secret graph-auth")
+    assert "newly generated password" in namespace.refusal(f"{INSTALL} --set replicas=5")
