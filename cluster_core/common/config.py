@@ -465,8 +465,8 @@ class ImportConfig:
     """LOAD CSV reads a backslash inside quotes literally, as in RFC 4180. By default it escapes a
     quote or a backslash, as in Neo4j."""
     export_folder: str | None = _setting(None, Subject.LOAD_CSV, name="export_dir")
-    """Folder into which apoc.export writes files. Every writer can create and replace all files in
-    it. Default: none."""
+    """Folder into which apoc.export writes files. A database other than neo4j has a subfolder of
+    its own, and its writers can create and replace all files there. Default: none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

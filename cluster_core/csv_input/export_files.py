@@ -14,6 +14,7 @@ from typing import BinaryIO, Final
 from urllib.parse import unquote
 
 from cluster_core.csv_input.errors import Unwritable
+from cluster_core.csv_input.export_folder import ExportFolder
 from cluster_core.csv_input.locations import open_below
 
 __all__ = ["ExportFile"]
@@ -24,7 +25,7 @@ _OUTSIDE: Final = "the path leads outside the export folder (--export-dir)"
 class ExportFile:
     """One file that is being written. Its methods block, and raise Unwritable or OSError."""
 
-    def __init__(self, folder: str | None, name: str, nonce: str) -> None:
+    def __init__(self, folder: ExportFolder | None, name: str, nonce: str) -> None:
         """``name`` is a path or a file URL. ``nonce`` makes the temporary name unique."""
         if folder is None:
             raise Unwritable(
@@ -46,11 +47,13 @@ class ExportFile:
         self._opened: tuple[int, BinaryIO] | None = None
 
     def open(self) -> None:
-        folder = Path(os.path.realpath(self._folder))
+        folder = self._folder.own()
         parent = Path(os.path.realpath(folder / self._path.parent))
         if not parent.is_relative_to(folder):
             raise Unwritable(_OUTSIDE)
+        self._folder.check(parent.relative_to(folder) / self._path.name)
         try:
+            self._folder.create()
             directory = open_below(folder, parent.relative_to(folder).parts)
         except FileNotFoundError:
             raise Unwritable(f"the folder {parent} does not exist") from None

@@ -23,6 +23,7 @@ from cluster_core.common.ports import HttpGet
 from cluster_core.csv_input.downloads import Download
 from cluster_core.csv_input.errors import BadRecord, Unreadable, Unwritable
 from cluster_core.csv_input.export_files import ExportFile
+from cluster_core.csv_input.export_folder import ExportFolder
 from cluster_core.csv_input.lines import Lines
 from cluster_core.csv_input.locations import LocalFile, locate, name_of, open_local
 from cluster_core.csv_input.records import CypherRecords
@@ -41,7 +42,7 @@ CsvRow: TypeAlias = list[str | None] | dict[str, str | None]
 T = TypeVar("T")
 
 OPEN_FILES_MAX: Final = 64
-"""Files that the statements of one server read or write at a time."""
+"""Files that the statements of one database read or write at a time on a server."""
 RECORD_BYTES_MAX: Final = 2 << 20
 """Twice the largest entity. The parser holds the interpreter's lock for a whole line."""
 FIELDS_MAX: Final = 20_000
@@ -70,9 +71,11 @@ class CsvChunk(NamedTuple):
 
 
 class CsvFiles:
-    """The CSV sources of one server. Without ``get`` it cannot read URLs."""
+    """The files of one database on one server. Without ``get`` it cannot read URLs."""
 
-    def __init__(self, config: ImportConfig, get: HttpGet | None) -> None:
+    def __init__(self, config: ImportConfig, get: HttpGet | None, subfolder: str = "") -> None:
+        """``subfolder`` names its part of the export folder, unless it is the default database."""
+        self._exports = ExportFolder.of(config, subfolder)
         self._config = config
         self._get = get
         self._open = 0
@@ -91,7 +94,7 @@ class CsvFiles:
 
     async def write(self, name: str, chunks: AsyncIterable[str], nonce: str) -> None:
         """Create or replace an export file. Raises Overloaded or Unwritable."""
-        file = ExportFile(self._config.export_folder, name, nonce)
+        file = ExportFile(self._exports, name, nonce)
         with self._thread() as thread:
 
             async def in_thread(step: Callable[[], None]) -> None:
@@ -140,7 +143,7 @@ class CsvFiles:
     def _source(self, url: str) -> LocalFile | Download:
         file = locate(url, self._config)
         if isinstance(file, LocalFile):
-            return file
+            return file._replace(exports=self._exports)
         if self._get is None:
             raise Unreadable("this embedded server has no HTTP client: pass http_get")
         return Download(file, self._config, self._get)

@@ -17,6 +17,7 @@ from urllib.parse import SplitResult, quote, unquote, unquote_to_bytes, urljoin,
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.ports import HttpRequest
 from cluster_core.csv_input.errors import Unreadable
+from cluster_core.csv_input.export_folder import ExportFolder
 
 __all__ = [
     "URL_CHARACTERS_MAX",
@@ -43,6 +44,8 @@ class LocalFile(NamedTuple):
     folder: str
     path: PurePosixPath
     """Relative to ``folder``, and without ``..``. It may still contain symbolic links."""
+    exports: ExportFolder | None = None
+    """The reader's part of the export folder, which is all that it may read of that folder."""
 
 
 class RemoteFile(NamedTuple):
@@ -145,6 +148,9 @@ def open_local(file: LocalFile) -> tuple[io.FileIO, str]:
         path = Path(os.path.realpath(folder / file.path))
         if not path.is_relative_to(folder):
             raise Unreadable(_OUTSIDE)
+        if file.exports is not None and (relative := file.exports.relative(path)) is not None:
+            file.exports.check(relative)
+            path = (folder := file.exports.own()) / relative
         descriptor = open_below(folder, path.relative_to(folder).parts)
     except FileNotFoundError:
         raise Unreadable(f"there is no such file in the import folder {folder}") from None

@@ -338,6 +338,8 @@ class Database:
         from cluster_core.csv_input.files import CsvFiles
 
         sampler = Sampler(self.router, self.engine)
+        # With the id, a later database of this name does not inherit the files.
+        export_subfolder = f"{self.name}-{self.id}" if self.id else ""
         context = StatementContext(
             self.reads,
             self.queries,
@@ -365,7 +367,7 @@ class Database:
                 self._server.budgets.column_caches,
             ),
             self._server.activity,
-            CsvFiles(self.config.imports, self._server.http_get),
+            CsvFiles(self.config.imports, self._server.http_get, export_subfolder),
             self._deployment(),
             self.searches,
             self._server.budgets.governor,

@@ -9,8 +9,10 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, ImportConfig
-from cluster_core.csv_input.errors import Unwritable
+from cluster_core.csv_input.errors import Unreadable, Unwritable
 from cluster_core.csv_input.export_files import ExportFile
+from cluster_core.csv_input.export_folder import ExportFolder
+from cluster_core.csv_input.files import CsvFiles
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.apoc.json_stream import JsonSplitter
 from tests.cluster_core.cypher.town import rows_of, value_of
@@ -175,4 +177,51 @@ async def test_a_file_stays_in_the_export_folder(server, folder, name, message):
 
 async def test_writing_files_is_off_by_default():
     with pytest.raises(Unwritable, match="--export-dir"):
-        ExportFile(ImportConfig().export_folder, "a.csv", "0")
+        ExportFile(ExportFolder.of(ImportConfig(), ""), "a.csv", "0")
+
+
+async def exported(graph, name, word):
+    call = "CALL apoc.export.json.query('RETURN $word AS word', $name, {params: {word: $word}})"
+    await rows_of(graph, call, name=name, word=word)
+
+
+async def test_a_database_neither_reads_nor_replaces_the_exports_of_another(server, folder):
+    for name in ("shop", "bank"):
+        await server.create_database(name)
+    graphs = {name: server.database(name) for name in ("neo4j", "shop", "bank")}
+    for name, graph in graphs.items():
+        await exported(graph, "own.json", name)
+        await exported(graph, f"{name}.json", name)
+    for name, graph in graphs.items():
+        assert await value_of(graph, "CALL apoc.load.json('own.json')") == {"word": name}
+
+    (file,) = folder.glob("databases/bank-*/bank.json")
+    (folder / "alias").symlink_to(file.parent)
+    for graph in (graphs["neo4j"], graphs["shop"]):
+        for path in (str(file.relative_to(folder)), "alias/bank.json"):
+            with pytest.raises(CypherError, match="cannot write"):
+                await exported(graph, path, "overwritten")
+            for read in ("CALL apoc.load.json($url)", "LOAD CSV FROM $url AS line RETURN line"):
+                with pytest.raises(CypherError, match="cannot load"):
+                    await rows_of(graph, read, url=f"file:///{path}")
+    assert file.read_text() == '{"word":"bank"}'
+    with pytest.raises(CypherError, match="reserved"):
+        await exported(graphs["neo4j"], "Databases", "in the way")
+    with pytest.raises(CypherError, match="no such file"):
+        await rows_of(graphs["shop"], "CALL apoc.load.json('neo4j.json')")
+
+    await server.drop_database("bank")
+    await server.create_database("bank")
+    with pytest.raises(CypherError, match="no such file"):
+        await rows_of(server.database("bank"), "CALL apoc.load.json('bank.json')")
+
+
+async def test_databases_share_the_import_folder_around_the_export_folder(tmp_path):
+    (tmp_path / "out").mkdir()
+    for path in ("shared.json", "out/default.json"):
+        (tmp_path / path).write_text("{}")
+    config = ImportConfig(folder=str(tmp_path), export_folder=str(tmp_path / "out"))
+    files = CsvFiles(config, None, "shop-1")
+    assert "".join([text async for text in files.read_text("file:///shared.json")]) == "{}"
+    with pytest.raises(Unreadable, match="no such file"):
+        [text async for text in files.read_text("file:///out/default.json")]
