@@ -75,6 +75,19 @@ async def test_json_is_split_alike_wherever_its_chunks_end():
 
 
 @pytest.mark.parametrize(
+    ("opening", "filler", "closing"),
+    [('"', '\\"}', '"'), ("'", "\\'}", "'"), ("/*", "*}", "**/"), ("//", "*/}", "\n")],
+)
+async def test_a_long_string_or_comment_is_scanned_only_once(opening, filler, closing):
+    splitter, pieces = JsonSplitter(cuts_arrays=True), []
+    text = f"{{a: {opening}{filler * 9}{closing}}}"
+    for character in text:
+        pieces += splitter.feed(character)
+        assert len(splitter._text) - splitter._position <= 1
+    assert [piece.text for piece in pieces] == [text]
+
+
+@pytest.mark.parametrize(
     ("content", "arguments", "message"),
     [
         (b"", "'link.json'", "outside the import folder"),

@@ -13,12 +13,18 @@ from cluster_core.cypher.sizes import require_room
 
 __all__ = ["JsonSplitter", "Piece"]
 
-_COMMENT: Final = r"//[^\r\n]*+[\r\n]|/\*.*?\*/"
 _UP_TO_BRACKET: Final = re.compile(
-    rf"""(?>(?:[^"'/\[\]{{}}]++|"(?>(?:[^"\\]++|\\.)*)"|'(?>(?:[^'\\]++|\\.)*)'|{_COMMENT})*)""",
-    re.DOTALL,
+    r"""(?>(?:[^"'/\[\]{}]++ | "(?>(?:[^"\\]++|\\.)*)" | /(?=[^/*]))*)
+    (["'\[\]{}] | /[/*])?""",
+    re.DOTALL | re.VERBOSE,
 )
-"""It also stops at a string or a comment whose end has not arrived."""
+"""Its group is a bracket, or an opening in ``_UP_TO_CLOSING``. It skips complete "strings"."""
+_UP_TO_CLOSING: Final = {
+    **{mark: re.compile(rf"(?>(?:[^{mark}\\]++|\\.)*)({mark})?", re.DOTALL) for mark in "\"'"},
+    "//": re.compile(r"[^\r\n]*+([\r\n])?"),
+    "/*": re.compile(r"(?>(?:[^*]++|\*(?=[^/]))*)(\*/)?"),
+}
+"""The rest of a string or a comment, by its opening. A scan resumes where the last chunk ended."""
 _ARRAY_OF_OBJECTS: Final = re.compile(r"\s*+\[\s*+\{")
 
 
@@ -38,6 +44,8 @@ class JsonSplitter:
         self._text = ""
         self._line = 1
         self._position = self._depth = 0
+        self._opening = ""
+        """That of the string or comment in which ``_position`` is."""
         self._may_cut = cuts_arrays
         """The document's second bracket, which decides that, has not been seen."""
         self._run_prefix: str | None = None
@@ -72,11 +80,15 @@ class JsonSplitter:
         return Piece(f"[{self._text}\n]", self._line)
 
     def _next_bracket(self) -> str:
-        match = _UP_TO_BRACKET.match(self._text, self._position)
-        assert match is not None
-        bracket = self._text[match.end() : match.end() + 1].strip("\"'/")
-        self._position = match.end() + len(bracket)
-        return bracket
+        """Return the next bracket outside strings and comments, or "" at the end of the text."""
+        while True:
+            pattern = _UP_TO_CLOSING.get(self._opening, _UP_TO_BRACKET)
+            match = pattern.match(self._text, self._position)
+            assert match is not None
+            self._position, mark = match.end(), match[1] or ""
+            if not mark or mark in "[]{}":
+                return mark
+            self._opening = "" if self._opening else mark
 
     def _piece(self, text: str) -> Piece:
         line = self._line + text.count("\n", 0, len(text) - len(text.lstrip()))
