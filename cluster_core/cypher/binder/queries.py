@@ -38,10 +38,6 @@ def bind_statement(query: tree.Query) -> tuple[bound_tree.Query, StatementInfo]:
     result = _query(query, Scope(info), "statement")
     if 0 < info.writes_in_transactions < info.writes:
         raise _misplaced("with CALL { … } IN TRANSACTIONS, no other clause may write", query)
-    for procedure in info.procedures:
-        if procedure.virtual and (info.graphs or info.writes):
-            message = f"{procedure.name}() yields virtual elements: use it without MATCH or writes"
-            raise _misplaced(message, query)
     return result, info
 
 

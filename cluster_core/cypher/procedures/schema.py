@@ -9,6 +9,7 @@ from hashlib import sha256
 from typing import Final, cast
 
 from cluster_core.common.types import id_of
+from cluster_core.cypher.functions.apoc.virtual import VIRTUAL_VERSION
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.procedures.survey import Survey, sampled
@@ -38,13 +39,14 @@ async def virtual_graph(
     nodes, relationships = {}, []
     for label in survey.labels:
         node = nodes[label] = Node(id_of(own := digest(label)))
-        node.read(Vertex(own, own, (label,), of_label(label), 0, 0))
+        node.read(Vertex(own, VIRTUAL_VERSION, (label,), of_label(label), 0, 0))
         await call.spend(10)
     for source, type_, target in sorted(survey.connections):
         own = digest(source, type_, target)
         relationships.append(made := Relationship(id_of(own), type_, nodes[source], nodes[target]))
         properties = of_connection(source, type_, target)
-        made.read(Edge(own, own, type_, digest(source), digest(target), properties, 0, 0))
+        ends = digest(source), digest(target)
+        made.read(Edge(own, VIRTUAL_VERSION, type_, *ends, properties, 0, 0))
         await call.spend(10)
     return [[list(nodes.values()), relationships]]
 
@@ -116,7 +118,6 @@ TABLE: Final = (
         GRAPH,
         _visualization,
         "Returns the labels and their connections as a virtual graph, from a sample.",
-        virtual=True,
     ),
     built_in(
         "db.schema.nodeTypeProperties",

@@ -128,8 +128,6 @@ class Procedure:
     """Gets the arguments of a batch of calls first, so that the store caches their lookups."""
     in_transactions: bool = False
     """It commits batches by itself, like ``CALL { … } IN TRANSACTIONS``."""
-    virtual: bool = False
-    """It returns elements that are not stored, so its statement must not use the graph."""
     is_guard: bool = False
     """It may be called for the error that it raises, so a plan must not avoid the call."""
     reads_files: bool = False

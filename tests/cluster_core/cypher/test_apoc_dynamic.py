@@ -194,3 +194,11 @@ async def test_atomic_changes_return_the_old_and_the_new_value(town):
         await rows_of(
             town, "MATCH (c:City) CALL apoc.atomic.add(c, 'size', 1) YIELD property FINISH"
         )
+
+
+@pytest.mark.parametrize("graph", ["db.schema.visualization()", "apoc.meta.graph()"])
+@pytest.mark.parametrize("write", ["SET n.a = 1", "CREATE (n)-[:OF]->(:Tag)", "DETACH DELETE n"])
+async def test_a_virtual_graph_from_an_inner_statement_cannot_be_written(town, graph, write):
+    call = "CALL apoc.cypher.run($text, {}) YIELD value UNWIND value.nodes AS n"
+    with pytest.raises(CypherError, match="virtual"):
+        await rows_of(town, f"{call} {write}", text=f"CALL {graph}")

@@ -126,7 +126,7 @@ async def test_meta_stats_counts_each_pattern(town):
     assert (patterns["(:Cook)-[:KNOWS]->()"], patterns["()-[:KNOWS]->(:Cook)"]) == (1, 2)
 
 
-async def test_a_virtual_graph_can_be_read_but_not_mixed_with_the_stored_one(town):
+async def test_a_virtual_graph_can_be_read_but_not_written(town):
     counts = """CALL apoc.meta.subGraph({excludeLabels: ['Cook']}) YIELD relationships
         UNWIND relationships AS r
         RETURN startNode(r).count, apoc.any.property(r, 'type'), r.count, labels(endNode(r))"""
@@ -137,9 +137,12 @@ async def test_a_virtual_graph_can_be_read_but_not_mixed_with_the_stored_one(tow
     ((nodes, relationships),) = await rows_of(town, "CALL db.schema.visualization()")
     assert nodes[-1].properties == {"name": "Person", "indexes": ["age"], "constraints": []}
     assert len(relationships) == 5
-    for rest in ("SET n.a = 1", "MATCH (n)--(m) RETURN m"):
-        with pytest.raises(CypherError, match="virtual"):
-            await rows_of(town, f"CALL apoc.meta.graph() YIELD nodes UNWIND nodes AS n {rest}")
+    each = "CALL apoc.meta.graph() YIELD nodes UNWIND nodes AS n"
+    assert await rows_of(town, f"{each} MATCH (n)--(m) RETURN m") == []
+    counted = f"{each} MATCH (p:Person) WHERE n.name = 'City' RETURN n.name, count(p)"
+    assert await rows_of(town, counted) == [["City", 4]]
+    with pytest.raises(CypherError, match="virtual"):
+        await rows_of(town, f"{each} SET n.a = 1")
 
 
 async def test_type_properties_tell_which_are_mandatory(town):

@@ -1,6 +1,6 @@
 """Virtual elements: nodes and relationships that a statement returns, but that are not stored.
 
-A virtual element has a record with a random CID, so it reads like a stored one, and no pattern
+A virtual element has a record with a CID of its own, so it reads like a stored one, and no pattern
 finds it. Its version marks it, and the write buffer refuses to change or connect it.
 """
 
@@ -18,14 +18,14 @@ from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.model.values import Value
 
-__all__ = ["TABLE", "is_virtual", "virtual_node", "virtual_relationship"]
+__all__ = ["TABLE", "VIRTUAL_VERSION", "is_virtual", "virtual_node", "virtual_relationship"]
 
-_VERSION: Final = bytes(32)
+VIRTUAL_VERSION: Final = bytes(32)
 """No content has this hash."""
 
 
 def is_virtual(element: Element) -> bool:
-    return element.record is not None and element.record.version == _VERSION
+    return element.record is not None and element.record.version == VIRTUAL_VERSION
 
 
 def _storable(properties: Datum) -> dict[str, Value]:
@@ -34,9 +34,9 @@ def _storable(properties: Datum) -> dict[str, Value]:
 
 def virtual_node(context: FunctionContext, labels: Datum, properties: Datum = None) -> Node:
     names = tuple(dict.fromkeys(filter(None, items_of(labels, str, NoneType))))
-    digest = context.random.randbytes(len(_VERSION))
+    digest = context.random.randbytes(len(VIRTUAL_VERSION))
     node = Node(id_of(digest))
-    node.read(Vertex(digest, _VERSION, names, _storable(properties), 0, 0))
+    node.read(Vertex(digest, VIRTUAL_VERSION, names, _storable(properties), 0, 0))
     return node
 
 
@@ -45,9 +45,9 @@ def virtual_relationship(
 ) -> Relationship:
     """Raises NotLoaded for an end."""
     ends = context.digest_of(source), context.digest_of(target)
-    digest = context.random.randbytes(len(_VERSION))
+    digest = context.random.randbytes(len(VIRTUAL_VERSION))
     relationship = Relationship(id_of(digest), type_, source, target)
-    relationship.read(Edge(digest, _VERSION, type_, *ends, _storable(properties), 0, 0))
+    relationship.read(Edge(digest, VIRTUAL_VERSION, type_, *ends, _storable(properties), 0, 0))
     return relationship
 
 

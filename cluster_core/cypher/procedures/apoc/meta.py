@@ -234,7 +234,6 @@ TABLE: Final = (
             _subgraph if name == "subGraph" else _graph,
             "Returns labels and their connections as a virtual graph with counts, from a sample.",
             {},
-            virtual=True,
         )
         for name in ("graph", "graphSample", "subGraph")
     ),
