@@ -39,7 +39,7 @@ _SCHEMA_STATISTICS: Final = (
 
 @contextmanager
 def inside(argument: str) -> Iterator[None]:
-    """An offset in an inner statement would point to the wrong place in the outer one."""
+    """Name ``argument`` in an error, and drop its offset, which is not the outer statement's."""
     try:
         yield
     except CypherError as error:
@@ -77,8 +77,8 @@ def _with_variables(call: Invocation, text: str | None, parameters: Datum) -> st
     text, begin = present(text, "statement"), 0
     assert text is not None
     if parameters and text.lstrip()[:6].upper() == "CYPHER":
-        tokens = iter(_tokens(call, text)[1:])
-        begin = next((it.start for it in tokens if it.is_name and not _is_option(text, it)), 0)
+        names = (token for token in _tokens(call, text)[1:] if token.is_name)
+        begin = next((name.start for name in names if not _is_option(text, name)), 0)
     return text[:begin] + binding("$", sorted(parameters or ())) + text[begin:]
 
 
@@ -163,8 +163,8 @@ async def _first_column(call: Invocation, text: Datum, parameters: Datum, *, man
             if not many:
                 return [[part.rows[0][0] if part.rows else None]]
             values += (column := [row[0] for row in part.rows])
-            call.keep(own := weight(column))
-            require_room(size := size + own)
+            call.keep(added := weight(column))
+            require_room(size := size + added)
     return [[values]]
 
 

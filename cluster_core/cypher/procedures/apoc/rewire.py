@@ -50,7 +50,8 @@ async def _redirect(part: str, call: Invocation, old: Datum, value: Datum, *_: D
 async def _clone(call: Invocation, nodes: Datum, with_relationships: Datum, skip: Datum) -> Pages:
     store, skipped = call.store, set(strings(skip, "skipProperties"))
     for node in await elements_of(call, "nodes", nodes):
-        kept = {key: it for key, it in node.current_properties().items() if key not in skipped}
+        original = node.current_properties()
+        kept = {key: value for key, value in original.items() if key not in skipped}
         clone = store.create_node(node.current_labels(), await storable(call, kept))
         for old in await relationships_of(call, [node]) if with_relationships else ():
             source, target = (clone if end == node else end for end in (old.source, old.target))
@@ -109,10 +110,11 @@ async def _rename(
     def summary(count: int) -> dict[str, Datum]:
         return {"total": count, "committed": count, "failed": 0, "errors": {}}
 
-    left = list(filter(mentions, await call.store.indexes()))
+    outdated = list(filter(mentions, await call.store.indexes()))
+    constraints = [index.name for index in outdated if index.is_constraint]
+    indexes = [index.name for index in outdated if not index.is_constraint]
     counts = 1, total, int(call.store.steady_s() - begin_s), total, 0, 0, 0
-    names = ([it.name for it in left if it.is_constraint == kind] for kind in (True, False))
-    return [[*counts, {}, summary(1), summary(total), *names]]
+    return [[*counts, {}, summary(1), summary(total), constraints, indexes]]
 
 
 _S, _L, _M = Kind.STRING, Kind.LIST, Kind.MAP

@@ -132,14 +132,12 @@ async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: D
     listed = _asserted(indexes, unique=False) + _asserted(constraints, unique=True)
     wanted = {_subject(index): index for index in listed}
     existing = [index for index in await store.indexes() if index.label]
-    present_subjects = set(map(_subject, existing))
+    declared = set(map(_subject, existing))
     actions = [
         (index, "DROPPED" if drops and _subject(index) not in wanted else "KEPT")
         for index in existing
     ]
-    actions += [
-        (it, "CREATED") for subject, it in wanted.items() if subject not in present_subjects
-    ]
+    actions += [(wanted[subject], "CREATED") for subject in wanted if subject not in declared]
     if any(index.is_constraint and action != "KEPT" for index, action in actions):
         store.authorize(Requirements(("constraint",)))
     for index, action in actions:
@@ -150,13 +148,13 @@ async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: D
     actions.sort(key=lambda pair: pair[0].is_constraint)
     return [
         [
-            it.label,
-            None if it.properties[1:] else it.properties[0],
-            [*it.properties],
-            it.unique,
+            index.label,
+            None if index.properties[1:] else index.properties[0],
+            [*index.properties],
+            index.unique,
             action,
         ]
-        for it, action in actions
+        for index, action in actions
     ]
 
 

@@ -32,9 +32,8 @@ class _Observations:
 
     async def add(self, page: Sequence[Datum]) -> None:
         call = self._call
-        await call.load(
-            end for it in page if type(it) is not Node for end in (it.source, it.target)
-        )
+        edges = (element for element in page if type(element) is not Node)
+        await call.load(end for edge in edges for end in (edge.source, edge.target))
         for element in page:
             if (group := self._group_of(element)) is None:
                 continue
@@ -80,7 +79,7 @@ async def _properties(of: Of, call: Invocation, config: Datum) -> Pages:
                 *head,
                 key,
                 sorted(types),
-                any((it, key) in required for it in names),
+                any((name, key) in required for name in names),
                 types.total(),
                 total,
             ]
