@@ -22,9 +22,7 @@ import logging
 import math
 from collections import deque
 from collections.abc import Callable
-from functools import cache, cached_property, partial
 from statistics import median
-from types import TracebackType
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
@@ -83,29 +81,6 @@ class _Unsynced:
 
     def __bool__(self) -> bool:
         return bool(self.persisted or self.messages or self.ceiling or self.is_asked_for)
-
-
-class _Fatal:
-    """A context in which any failure stops all replicas of this host.
-
-    A failure between a Ready and its write leaves it half done, so none of it may be reported as
-    persisted. A write passes a dozen of these; ``contextmanager`` would be four times slower.
-    """
-
-    __slots__ = ("_fail", "_what")
-
-    def __init__(self, what: str, fail: Callable[[str, BaseException], None]) -> None:
-        self._what = what
-        self._fail = fail
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> bool:
-        if error is None or not is_crash(error):
-            return False
-        self._fail(self._what, error)
-        return True
 
 
 class FlushLoop(ReplicaSet):
@@ -191,8 +166,10 @@ class FlushLoop(ReplicaSet):
             self._discard()
             return
         began = self._steady_s()
-        with self._fatal("a flush"):
+        try:
             self._flush_dirty(budget)
+        except BaseException as error:
+            self._fail_in("a flush", error)
         self.flushes.add(self._steady_s() - began)
 
     def _discard(self) -> None:
@@ -307,9 +284,11 @@ class FlushLoop(ReplicaSet):
     def write(self, batch: Batch) -> None:
         """Write ``batch`` after all earlier writes. Raises the error that stopped this host."""
         if self.storage_error is None:
-            with self._fatal("a write"):
+            try:
                 self._engine.write(batch)
                 self._written = True
+            except BaseException as error:
+                self._fail_in("a write", error)
         if self.storage_error is not None:
             raise self.storage_error
 
@@ -332,12 +311,14 @@ class FlushLoop(ReplicaSet):
         point = raft.truncation_point(keep_entries, spare_followers=size < bytes_max)
         if log.bytes_up_to(point) < keep_bytes // 4:
             return
-        with self._fatal("a truncation"):
+        try:
             batch = self._engine.batch()
             replica.log.truncate(batch, point)
             self._engine.write(batch)
             self._written = True
             raft.truncated_to(point)
+        except BaseException as error:
+            self._fail_in("a truncation", error)
 
     def _route(
         self,
@@ -363,20 +344,21 @@ class FlushLoop(ReplicaSet):
     async def _sync_all(self) -> None:
         """Sync until nothing is waiting. Each sync covers all writes before its start."""
         try:
-            with self._fatal("a sync"):
-                while (self._unsynced or self._sync_waiters) and self.storage_error is None:
-                    taken, self._unsynced = self._unsynced, _Unsynced()
-                    self._syncs += 1
-                    if self._written:
-                        self._written = False
-                        self._sync_ticks = 0
-                        began = self._steady_s()
-                        await self._engine.sync()
-                        self._sync_ticks = None
-                        self._sync_times.append(self._steady_s() - began)
-                        self.syncs.add(self._sync_times[-1])
-                    if self.storage_error is None:
-                        self._synced(taken)
+            while (self._unsynced or self._sync_waiters) and self.storage_error is None:
+                taken, self._unsynced = self._unsynced, _Unsynced()
+                self._syncs += 1
+                if self._written:
+                    self._written = False
+                    self._sync_ticks = 0
+                    began = self._steady_s()
+                    await self._engine.sync()
+                    self._sync_ticks = None
+                    self._sync_times.append(self._steady_s() - began)
+                    self.syncs.add(self._sync_times[-1])
+                if self.storage_error is None:
+                    self._synced(taken)
+        except BaseException as error:
+            self._fail_in("a sync", error)
         finally:
             self._sync_ticks = None
             self._sync_task = None
@@ -413,8 +395,10 @@ class FlushLoop(ReplicaSet):
     def check_storage(self) -> None:
         """Give up all replicas if a read or the scrub has found the store damaged."""
         if self.storage_error is None and self._engine.state == "failed":
-            with self._fatal("a write"):
+            try:
                 self._engine.write(self._engine.batch())  # raises the engine's own error
+            except BaseException as error:
+                self._fail_in("a write", error)
 
     def _fail_storage(self, error: KotobaError) -> None:
         """Stop all replicas permanently. Other servers handle this server's client requests."""
@@ -441,11 +425,14 @@ class FlushLoop(ReplicaSet):
         self._discard()
         self._on_storage_failed(error)
 
-    @cached_property
-    def _fatal(self) -> Callable[[str], _Fatal]:
-        return cache(partial(_Fatal, fail=self._fail_in))
-
     def _fail_in(self, what: str, error: BaseException) -> None:
+        """Stop all replicas of this host. A cancellation or a request to exit is raised again.
+
+        A failure between a Ready and its write leaves it half done, so none of it may be reported
+        as persisted.
+        """
+        if not is_crash(error):
+            raise error
         if isinstance(error, StorageFailed | StorageFull):
             self._fail_storage(error)
         elif isinstance(error, LostEntries):

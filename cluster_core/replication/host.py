@@ -94,7 +94,7 @@ class ReplicationHost(FlushLoop):
             return
         covered = self._clock.is_covered(self._clock.latest)
         outbox: dict[NodeId, list[Message]] = {}
-        with self._fatal("a Raft message"):
+        try:
             for message in messages:
                 replica = self.find(message.group)
                 if replica is None or replica.members.get(message.source) != peer:
@@ -111,6 +111,8 @@ class ReplicationHost(FlushLoop):
                     self.mark(replica)
                 elif not replica.dirty and raft.commit_untold:
                     self._notices.add(replica)
+        except BaseException as error:
+            self._fail_in("a Raft message", error)
         if outbox and self.storage_error is None:
             self._send_all(outbox)
 
@@ -143,7 +145,7 @@ class ReplicationHost(FlushLoop):
 
     def _tick(self, now: float) -> None:
         awake = self._take_awake()
-        with self._fatal("a tick"):
+        try:
             for replica in awake:
                 replica.expire(now)
             if self.storage_error is None:
@@ -152,6 +154,8 @@ class ReplicationHost(FlushLoop):
                 else:
                     self._tick_groups(awake, now)
             self.on_tick()
+        except BaseException as error:
+            self._fail_in("a tick", error)
 
     def _tick_groups(self, awake: list[Replica], now: float) -> None:
         for replica in awake:
