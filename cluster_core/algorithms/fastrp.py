@@ -16,7 +16,7 @@ from cluster_core.algorithms.graph import EdgeList, compressed, random_bits
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.arrays import Array, cuts
 
-__all__ = ["Embedding", "fastrp", "fastrp_bytes"]
+__all__ = ["Embedding", "fastrp", "fastrp_bytes", "features_bytes"]
 
 _ENTRIES: Final = np.array([1, -1, 0, 0, 0, 0]) * 3**0.5
 """The equally likely entries of a random vector (Achlioptas, 2003)."""
@@ -37,6 +37,11 @@ class Embedding(NamedTuple):
 def fastrp_bytes(graph: EdgeList, dimension: int) -> int:
     step = 48 * min(graph.nodes * dimension, STEP_ITEMS + dimension)
     return (64 + 20 * dimension) * graph.nodes + 80 * graph.edges + step
+
+
+def features_bytes(graph: EdgeList, embedding: Embedding, width: int) -> int:
+    """Bound the further memory for ``width`` features: two copies, and their random projection."""
+    return width * (17 * graph.nodes + 32 * embedding.feature_dimension)
 
 
 def fastrp(graph: EdgeList, embedding: Embedding, features: Array | None = None) -> Steps[Array]:

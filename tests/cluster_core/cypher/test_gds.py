@@ -385,3 +385,6 @@ async def test_graphs_are_refused_beyond_their_share_of_memory():
             await rows_of(node, project, name="more")
         await rows_of(node, "CALL gds.graph.drop('0')")
         await rows_of(node, project, name="more")
+        config = {"embeddingDimension": 64, "featureProperties": ["v"], "propertyRatio": 1}
+        with pytest.raises(TooLarge, match="the statement uses too much memory"):
+            await rows_of(node, "CALL gds.fastRP.stats('more', $config)", config=config)

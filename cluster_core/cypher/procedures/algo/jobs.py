@@ -65,6 +65,8 @@ class Job(NamedTuple):
     orientation: str = "NATURAL"
     nodes: Mapping[str, Datum] = {}
     """The options that name nodes."""
+    feature_bytes: Callable[[Subgraph], int] | None = None
+    """Bounds the further memory that depends on node properties."""
 
 
 class Algorithm(NamedTuple):
@@ -87,7 +89,7 @@ async def run_job(call: Invocation, job: Job, subgraph: Subgraph) -> Any:
         name: await subgraph.indexes_of(call, given, name) for name, given in job.nodes.items()
     }
     graph = await _oriented(call, subgraph, job.orientation)
-    call.keep(job.size_bytes(graph))
+    call.keep(job.size_bytes(graph) + (job.feature_bytes(subgraph) if job.feature_bytes else 0))
     return await run_steps(job.steps(Input(subgraph, graph, nodes)))
 
 

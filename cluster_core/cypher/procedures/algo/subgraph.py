@@ -108,8 +108,8 @@ class Subgraph:
             raise argument_error(f"a node in `{name}` is deleted, or has none of the `nodeLabels`")
         return indexes
 
-    def features(self, names: Sequence[str]) -> Array:
-        """Return a row of these numeric properties for each node."""
+    def features(self, names: Sequence[str], rows: slice = slice(None)) -> Array:
+        """Return a row of these numeric properties for each node in ``rows``."""
         raise argument_error("node properties need a named graph: use gds.graph.project()")
 
     def ids(self, words: Array) -> list[EntityId]:

@@ -15,7 +15,7 @@ from cluster_core.algorithms import components
 from cluster_core.algorithms.betweenness import TooManyPaths, betweenness, betweenness_bytes
 from cluster_core.algorithms.degree import degrees, degrees_bytes
 from cluster_core.algorithms.dijkstra import PathTree, dijkstra, dijkstra_bytes, dijkstra_layout
-from cluster_core.algorithms.fastrp import Embedding, fastrp, fastrp_bytes
+from cluster_core.algorithms.fastrp import Embedding, fastrp, fastrp_bytes, features_bytes
 from cluster_core.algorithms.graph import EdgeList, shuffled
 from cluster_core.algorithms.leiden import leiden, leiden_bytes
 from cluster_core.algorithms.louvain import louvain, louvain_bytes, modularity
@@ -39,6 +39,7 @@ from cluster_core.cypher.procedures.algo.jobs import (
     distribution,
 )
 from cluster_core.cypher.procedures.algo.options import ORIENTATIONS, Options
+from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.arguments import strings
 from cluster_core.cypher.values import Datum, Kind
 
@@ -284,8 +285,12 @@ def _fast_rp(options: Options) -> Job:
         vectors = yield from fastrp(given.graph, embedding, values)
         return NodeValues([vectors], lambda: {"nodeCount": len(vectors)})
 
+    def feature_bytes(subgraph: Subgraph) -> int:
+        width = subgraph.features(features, slice(0)).shape[1] if features else 0
+        return features_bytes(subgraph.graph, embedding, width)
+
     orientation = options.choice("orientation", ORIENTATIONS)
-    return Job(partial(fastrp_bytes, dimension=dimension), steps, orientation)
+    return Job(partial(fastrp_bytes, dimension=dimension), steps, orientation, {}, feature_bytes)
 
 
 # Paths.

@@ -251,10 +251,10 @@ class Selected(Subgraph):
             )
         return indexes
 
-    def features(self, names: Sequence[str]) -> Array:
+    def features(self, names: Sequence[str], rows: slice = slice(None)) -> Array:
         require_known(names, self.whole.properties, "node property")
         columns = [
-            self.whole.properties[name][self.nodes_in_whole] for name in dict.fromkeys(names)
+            self.whole.properties[name][self.nodes_in_whole[rows]] for name in dict.fromkeys(names)
         ]
         if any(is_missing(column).any() for column in columns):
             raise argument_error("a node lacks one of the `featureProperties`: project a default")
