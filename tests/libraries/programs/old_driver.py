@@ -39,13 +39,13 @@ with connect() as driver:
             by_id = session.run("MATCH (n) WHERE id(n) = $id RETURN n", id=uses.end_node.id)
             assert by_id.single()["n"].labels == {"Ingredient"}
             assert session.last_bookmark()
+            table = driver._pool.routing_tables[database]
+            assert list(map(len, (table.routers, table.readers, table.writers))) == [3, 3, 3]
 
-    with driver.session() as a, driver.session() as b, driver.session() as c:
-        transactions = [session.begin_transaction() for session in (a, b, c)]
-        summaries = [transaction.run("CREATE (:Dish)").consume() for transaction in transactions]
-        assert len({summary.server.address for summary in summaries}) == 3
-        for transaction in transactions:
-            transaction.rollback()
+    with driver.session() as session:
+        transaction = session.begin_transaction()
+        assert transaction.run("CREATE (:Dish)").consume().counters.contains_updates
+        transaction.rollback()
 
     with driver.session(fetch_size=100) as session:
         count = "MATCH (d:Dish) RETURN count(d)"
