@@ -228,7 +228,8 @@ class WriteBuffer:
             raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
         identity = identity_of(element)
         if identity not in self._before:
-            _require_stored(element)
+            if not is_created:
+                _require_stored(element)
             self._before[identity] = None if is_created else _state_of(element)
             if identity not in self.touched:
                 self.account.add(CHANGE_BYTES)
