@@ -157,6 +157,17 @@ async def test_a_redirected_relationship_replaces_the_old_one(harbour, call, aft
     assert await rows_of(harbour, "MATCH ()-[r]->() RETURN count(r)") == [[4]]
 
 
+@pytest.mark.parametrize("source", ["MATCH (:Ferry)-[r:AT]->()", "CREATE ()-[r:NEW]->()"])
+async def test_a_relationship_in_two_rows_is_redirected_once(harbour, source):
+    statement = f"""{source} WITH r UNWIND [1, 2] AS row
+        CALL apoc.refactor.setType(r, 'NEAR') YIELD input, output, error
+        RETURN count(DISTINCT input), count(output), collect(error)"""
+    assert await rows_of(harbour, statement) == [
+        [1, 1, ["the relationship has already been deleted"]]
+    ]
+    assert await rows_of(harbour, "MATCH ()-[r:NEAR]->() RETURN count(r)") == [[1]]
+
+
 async def test_a_clone_has_the_labels_properties_and_relationships(harbour):
     statement = """MATCH (s {no: 2}) SET s.tons = 5 WITH s
         CALL apoc.refactor.cloneNodes([s], true, ['no']) YIELD output AS c

@@ -42,6 +42,8 @@ async def _redirect(part: str, call: Invocation, old: Datum, value: Datum, *_: D
     """Replace one ``part`` of a relationship, or invert it."""
     if old is None or (value is None and part != "direction"):
         return []
+    if old.deleted:  # an earlier row has replaced it, as after MATCH ()-[r]-()
+        return [[await _id(call, old), None, "the relationship has already been deleted"]]
     parts = {"type_": old.type, "source": old.source, "target": old.target}
     parts |= {"source": old.target, "target": old.source} if part == "direction" else {part: value}
     return [[await _id(call, old), await _replace(call, old, **parts), None]]
