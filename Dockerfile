@@ -7,7 +7,8 @@ RUN python3 -m venv --without-pip /opt/kotoba
 COPY pyproject.toml constraints.txt ./
 RUN python3 -c 'import tomllib; \
         project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
-        print(*project["dependencies"], *project["optional-dependencies"]["telemetry"], sep="\n")' \
+        extras = project["optional-dependencies"]; \
+        print(*project["dependencies"], *extras["neo4j"], *extras["telemetry"], sep="\n")' \
         > requirements.txt \
     && pip --python /opt/kotoba install --no-cache-dir -c constraints.txt -r requirements.txt
 COPY . .

@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import sys
 import time
+import tomllib
 from collections.abc import Iterator
 from dataclasses import fields
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -102,6 +103,14 @@ def test_mounted_local_paths_exist(composed: Composed) -> None:
     for service in composed.services:
         for volume in composed.volumes_of(service).values():
             assert not volume.startswith("./") or (ROOT / volume).is_dir()
+
+
+def test_the_image_has_every_extra() -> None:
+    (program,) = re.findall(r"^RUN python3 -c '(.+?)'", DOCKERFILE, re.MULTILINE)
+    listed = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"].values()
+    assert set(listed.splitlines()) == set(project["dependencies"]).union(*extras)
 
 
 def test_the_image_runs_as_the_numeric_user_that_owns_existing_volumes() -> None:
