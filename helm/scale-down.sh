@@ -7,9 +7,16 @@ if test "$WANTED" -lt "$REPLICATION_FACTOR"; then
   exit 1
 fi
 
-for ordinal in $(seq "$WANTED" "$((CURRENT - 1))"); do
+# The highest goes first, so that a failure leaves no gap. The search starts over after each removal,
+# because a pod that was still starting may have joined meanwhile, and received some of the data.
+ordinal=$CURRENT
+while test "$ordinal" -gt "$WANTED"; do
+  ordinal=$((ordinal - 1))
   members=$(kotoba members --json)
   case $members in
-    *\""$RELEASE-$ordinal"\"*) kotoba members remove "$RELEASE-$ordinal" --wait-s 86400 ;;
+    *\""$RELEASE-$ordinal"\"*)
+      kotoba members remove "$RELEASE-$ordinal" --wait-s 86400
+      ordinal=$CURRENT
+      ;;
   esac
 done
