@@ -16,9 +16,9 @@ storage:
   size: 20Gi
   className: "" # default: the cluster's default class
 
-# The memory limit is each server's memory budget.
+# The memory limit is each server's memory budget. Kubernetes reserves all of it, unless you request less.
 resources:
-  requests: {cpu: "1", memory: 2Gi}
+  requests: {cpu: "1"}
   limits: {memory: 2Gi}
 
 auth:

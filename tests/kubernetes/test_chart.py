@@ -63,6 +63,13 @@ def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
     assert variables.keys() - settings == {"PASSWORD", "KOTOBA_URL", "KOTOBA_KEY_FILE"}
 
 
+@pytest.mark.parametrize("limit", ["1Gi", "16G"])
+def test_a_pod_reserves_its_whole_memory_budget(namespace, limit):
+    install(namespace, f"--set resources.limits.memory={limit} --set storage.size=1.5Ti")
+    (container,) = namespace.find("pods/graph-0")["spec"]["containers"]
+    assert container["resources"]["requests"]["memory"] == limit
+
+
 def test_generated_secrets_survive_upgrades_and_a_reinstallation(namespace):
     install(namespace)
     first = secrets_of(namespace)
@@ -116,6 +123,8 @@ def test_harmful_changes_are_refused(namespace):
         "env.KOTOBA_DATA_DIR=/data/other": "/env/KOTOBA_DATA_DIR",
         "env.KOTOBA_PEERS=other:7080": "/env/KOTOBA_PEERS",
         "resources.limits.memory=null": "/resources",
+        "resources.limits.memory=4096m": "/resources/limits/memory",  # thousandths of a byte
+        "resources.limit.memory=4Gi": "'limit' not allowed",
     }.items():
         assert reason in namespace.refusal(f"{UPGRADE} --set {change}"), change
     namespace.do(f"helm install beside ./helm {IMAGE} --dry-run=server")
