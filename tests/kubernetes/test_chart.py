@@ -18,7 +18,8 @@ IMAGE = "--set image.repository=registry.example/kotoba"
 OWN_SECRETS = "--set auth.existingSecret=my-auth --set tls.existingSecret=my-tls"
 INSTALL = f"helm install graph ./helm {IMAGE}"
 UPGRADE = "helm upgrade graph ./helm --reset-then-reuse-values --no-hooks"
-UNINSTALL = "helm uninstall graph --cascade foreground --wait"
+# Helm 4's default way of waiting sometimes misses a deletion, and then reports a failure.
+UNINSTALL = "helm uninstall graph --cascade foreground --wait=legacy"
 TEMPLATE = f"helm template graph ./helm {IMAGE}"
 
 
