@@ -261,7 +261,7 @@ def scrape(release):
     monitor = json.loads(release.do("kubectl get podmonitor graph --output json"))
     (endpoint,) = monitor["spec"]["podMetricsEndpoints"]
     source = endpoint["authorization"]["credentials"]
-    key = release.namespace.secret(source["name"])[source["key"]].decode().strip()
+    key = release.namespace.secret(source["name"])[source["key"]].decode()
     metrics = release.request("graph-1", "/metrics", key, endpoint["tlsConfig"]["serverName"])
     assert "kotoba_ready" in metrics.raise_for_status().text
 
