@@ -7,7 +7,10 @@ import asyncio
 import pytest
 
 from cluster_core.server.health import catch_up_of, readiness_of
+from cluster_core.server.redundancy import BEHIND_MS
+from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import SimNode, World, play
+from tests.simulation.schedules.standby import caught_up, insist
 from tests.simulation.schedules.steps import (
     AT_HOME_S,
     IDLE,
@@ -64,6 +67,44 @@ async def restart_behind(world: World) -> None:
 
 def test_a_restarted_server_has_caught_up_only_with_the_writes_that_it_missed() -> None:
     play(0, restart_behind, config=IDLE)
+
+
+async def restart_a_standby_behind(pair: Pair) -> None:
+    world = pair.second
+    group, vertex = max((await at_home(pair.first)).items())
+    await settle(world)
+    await insist(world, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
+    await caught_up(pair.first, world)
+    late = next(node for node in world.nodes if node is not leading(world, group)[0])
+    silenced = silence(world, towards=late)
+    await late.stop()
+    await update(pair.first.nodes[0], vertex, n=1)
+    await asyncio.sleep(BEHIND_MS / 1000 + 3.0)
+    missed = leading(world, group)[1].applied
+    silenced.add(group)
+    late.start()
+    asyncio.get_running_loop().call_later(4.0, silenced.clear)
+    await world.until(lambda: has_caught_up(late), 20.0, "caught up", every=0.002)
+    assert replica_of(late, group).applied >= missed
+
+
+@pytest.mark.full
+def test_a_restarted_server_of_a_standby_waits_for_the_windows_that_it_missed() -> None:
+    play(0, in_pair(restart_a_standby_behind), config=IDLE)
+
+
+async def restart_only_a_majority(world: World) -> None:
+    await settle(world, AT_HOME_S)
+    for node in world.nodes:
+        await node.crash()
+    for running in (world.nodes[:2], world.nodes[2:]):
+        for node in running:
+            node.start()
+        await world.until(lambda nodes=running: all(map(has_caught_up, nodes)), 30.0, "caught up")
+
+
+def test_a_majority_catches_up_while_a_server_stays_down() -> None:
+    play(0, restart_only_a_majority, config=IDLE)
 
 
 def votes_everywhere(world: World, node: SimNode) -> bool:
