@@ -43,6 +43,14 @@ _NAMES: Final = {
     "distance": "write point.distance()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",
+    "db.createIndex": "write CREATE INDEX",
+    **dict.fromkeys(("db.createNodeKey", "db.createUnique"), "write CREATE CONSTRAINT"),
+    "db.index.fulltext.create": "write CREATE FULLTEXT INDEX",
+    "db.index.fulltext.drop": "write DROP INDEX",
+    "dbms.procedures": "write SHOW PROCEDURES",
+    "dbms.functions": "write SHOW FUNCTIONS",
+    **dict.fromkeys(("dbms.listQueries", "dbms.listTransactions"), "write SHOW TRANSACTIONS"),
+    **dict.fromkeys(("dbms.killQuer", "dbms.killTransaction"), "write TERMINATE TRANSACTIONS"),
 }
 
 
