@@ -65,6 +65,9 @@ def stored(value: Datum) -> Value:
     unfit = next(item for item in items if type(item) is list or problem_of(item))
     what = str(unfit) if type(unfit) is float else str(kind_of(unfit))
     message = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
+    if type(unfit) is float:  # Neo4j stores NaN and infinities, so its wording would mislead.
+        advice = "remove or replace it" if unfit is not value else "use null for a missing value"
+        raise type_error(f"{message}: floats must be finite, so {advice}", "InvalidPropertyType")
     wording = "Property values can only be of primitive types or arrays thereof."
     if type(unfit) is dict:
         wording += f" Encountered: Map{{{', '.join(f'{key:.40}' for key in islice(unfit, 5))}}}."
