@@ -1,7 +1,9 @@
 """Tests of ``kotoba import --from`` between two running clusters."""
 
+import errno
 import json
 import shlex
+import shutil
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -182,15 +184,21 @@ def test_a_bulk_load_that_was_given_up_starts_over(source, target, copy, monkeyp
     assert graph(target) == graph(source)
 
 
-def test_an_interrupted_read_starts_over(source, target, copy, monkeypatch):
+@pytest.mark.parametrize(
+    ("error", "code"), [(KeyboardInterrupt(), 130), (OSError(errno.ENOSPC, "No space left"), 1)]
+)
+def test_an_interrupted_read_frees_its_disk_space_and_starts_over(
+    source, target, copy, monkeypatch, error, code
+):
     source.cypher(RING)
 
     def interrupted(*_):
-        raise KeyboardInterrupt
+        raise error
 
     with monkeypatch.context() as patch:
         patch.setattr(snapshot._Rows, "relationship", interrupted)
-        assert copy()[0] == 130
+        assert copy()[0] == code
+    assert not list(Path().glob("*/*.ndjson"))
     assert graph(target) == []
     source.cypher("CREATE (:Late)")
     assert copy()[0] == 0
@@ -236,6 +244,38 @@ def test_the_state_of_another_source_is_refused(source, copy):
     assert copy("--state state")[0] == 0
     code, said = copy("--state state --from-database second")
     assert (code, "use another --state" in said) == (2, True)
+
+
+def test_another_source_at_the_same_address_is_refused(source, target, copy, monkeypatch):
+    source.cypher("CREATE DATABASE shop")
+    source.cypher(f"USE shop {RING}")
+    interrupt(copy, monkeypatch, "--from-database shop --chunk 4", after=2)
+    source.cypher("CREATE OR REPLACE DATABASE shop")
+    code, said = copy("--from-database shop --chunk 4")
+    assert (code, "from another database at" in said) == (2, True), said
+
+
+def test_an_unfinished_import_survives_a_run_with_another_target(source, target, copy, monkeypatch):
+    source.cypher(RING)
+    interrupt(copy, monkeypatch, "--chunk 4", after=2)
+    source.cypher("CREATE DATABASE second")
+    (state,) = Path().glob("*.kotoba-state")
+    code, said = copy(f"--state {state} -d second", into=source.http_url)
+    assert (code, "unfinished import into another" in said) == (2, True), said
+    use_database(None)
+    assert copy("--chunk 4")[0] == 0
+    assert graph(target) == graph(source)
+
+
+def test_a_lost_snapshot_does_not_lead_to_a_second_copy(source, target, copy):
+    source.cypher(RING)
+    target.cypher("CREATE (:Other)")
+    assert copy("--allow-duplicates")[0] == 0
+    shutil.rmtree(*Path().glob("*.snapshot"))
+    code, said = copy("--allow-duplicates")
+    assert (code, len(graph(target))) == (2, 21), said
+    target.cypher("MATCH (n) DETACH DELETE n")
+    assert copy()[0] == 0
 
 
 def test_failed_rows_and_constraints_are_listed(source, target, copy):

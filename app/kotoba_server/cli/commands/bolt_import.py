@@ -148,8 +148,8 @@ class _Copy:
 
     def run(self) -> _Report:
         began = time.monotonic()
-        source_ids = [row["id"] for row in self._source.listing(_DATABASE_ID) or ()]
-        manifest = asyncio.run(self._manifest(source_ids))
+        source_ids = (str(row["id"]) for row in self._source.listing(_DATABASE_ID) or ())
+        manifest = asyncio.run(self._manifest(next(source_ids, None)))
         if not manifest.read_at:
             with metered(quiet=self._options.as_json) as meter:
                 self._snapshot.take(self._source, manifest, meter)
@@ -160,19 +160,17 @@ class _Copy:
         outcome = outcome._replace(seconds=time.monotonic() - began)
         return _Report(manifest, outcome, counts, schema, created)
 
-    async def _manifest(self, source_ids: list[Any]) -> Manifest:
+    async def _manifest(self, source_id: str | None) -> Manifest:
         """Return the manifest of the import to resume, or a new one. Raises CommandFailed."""
         async with target_of(self._url, self._options) as (api, meter):
             ledger, earlier = self._ledger, self._snapshot.manifest()
             if earlier is not None and await self._is_in_use(earlier, api):
-                if earlier.source != self._address.place:
-                    why = f"{ledger.path} belongs to an import from {earlier.source.rstrip('/')}"
-                    raise CommandFailed(f"{why}; use another --state", exit_code=2)
+                self._require_same_source(earlier, source_id)
                 step = "checking" if earlier.is_loaded else "resuming"
                 meter.note(f"{step} the import of the source as it was at {earlier.read_at}")
                 return earlier
             info = await api.request("POST", "/v1/cypher", body={"statement": _DATABASE_ID})
-            if info.json()["rows"] == [source_ids]:
+            if info.json()["rows"] == [[source_id]]:
                 why = f"{self._address} is the database to import into; choose another with --url"
                 raise CommandFailed(f"{why} or --database", exit_code=2)
             is_empty = not await GraphChecks(api).has_any("nodes")
@@ -182,12 +180,42 @@ class _Copy:
                     f"the source's graph to it, give --allow-duplicates; {_start_over()}",
                     exit_code=2,
                 )
-            if earlier is None and ledger.files.records() and self._options.state:
-                why = f"{ledger.path} belongs to another import; use another --state"
-                raise CommandFailed(why, exit_code=2)
+            if reason := self._reason_to_keep_state(earlier, api.graph_id, is_empty=is_empty):
+                raise CommandFailed(f"{ledger.path} {reason}", exit_code=2)
             ledger.forget()
             existing = {} if is_empty else await count_target(api)
-            return Manifest(source=self._address.place, target=api.graph_id, existing=existing)
+            place, target = self._address.place, api.graph_id
+            return Manifest(source=place, source_id=source_id, target=target, existing=existing)
+
+    def _require_same_source(self, manifest: Manifest, source_id: str | None) -> None:
+        origin = manifest.source.rstrip("/")
+        if manifest.source == self._address.place:
+            if manifest.source_id == source_id or None in (manifest.source_id, source_id):
+                return
+            origin = f"another database at {origin}"
+        why = f"{self._ledger.path} belongs to an import from {origin}"
+        raise CommandFailed(f"{why}; use another --state, or {_start_over()}", exit_code=2)
+
+    def _reason_to_keep_state(
+        self, manifest: Manifest | None, graph_id: str, *, is_empty: bool
+    ) -> str | None:
+        """Return why a new copy must not replace a state that it cannot resume, if at all."""
+        ledger = self._ledger
+        if not ledger.files.records():
+            return None
+        if manifest is None and self._options.state:
+            return "belongs to another import; use another --state"
+        if ledger.cluster_id == graph_id:
+            lost = f"has imported rows, but {self._snapshot.folder} is lost; {_start_over()}"
+            return lost if manifest is None and not is_empty else None
+        is_between_files = len(ledger.files.records()) < len(self._snapshot.sources)
+        has_more = is_between_files or ledger.files.has_unfinished()
+        if manifest is not None and (has_more or ledger.is_unfinished_bulk_load):
+            return (
+                "belongs to an unfinished import into another cluster or database. Resume it "
+                "with its --url and --database, use another --state, or delete that file"
+            )
+        return None
 
     async def _is_in_use(self, manifest: Manifest, api: Api) -> bool:
         """Return whether the target may have rows of the snapshot, or is about to get some."""

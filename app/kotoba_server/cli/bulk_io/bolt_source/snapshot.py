@@ -42,6 +42,8 @@ _Convert = Callable[..., dict[str, Any]]
 class Manifest(msgspec.Struct, kw_only=True):
     source: str
     """The ``place`` of the source's address."""
+    source_id: str | None = None
+    """The id of the source database, if it has one. Another may later answer at its address."""
     target: str
     """The ``graph_id`` of the database that the snapshot is for."""
     existing: Tally
@@ -84,6 +86,15 @@ class Snapshot:
             raise _cannot_write(self.folder, error) from None
         self._manifest.unlink(missing_ok=True)
         manifest.read_at = time.strftime("%Y-%m-%d %H:%M:%S")
+        try:
+            manifest.omitted = self._read(connection, meter)
+        except BaseException:
+            self._delete_rows()  # They are of no use, and may have filled the disk.
+            raise
+        self._save(manifest)
+
+    def _read(self, connection: Connection, meter: Meter) -> list[str]:
+        """Write the rows, and return the descriptions of the values that were left out."""
         # elementId() came with Neo4j 5. The integer id() of a Kotoba source is only a hash.
         has_element_ids = connection.listing(f"{_NODES} RETURN elementId(n) LIMIT 1") is not None
         id_ = "elementId" if has_element_ids else "id"
@@ -102,15 +113,17 @@ class Snapshot:
                 (total,) = reading.run(f"{match} RETURN count(*)").value()
                 meter.begin(f"reading {name}", float(total))
                 _write(source.path, reading.run(f"{match} RETURN {columns}"), convert, meter)
-        manifest.omitted = rows.omissions()
-        self._save(manifest)
+        return rows.omissions()
 
     def finish(self, manifest: Manifest) -> None:
         """Record that every row was imported, and free the disk space."""
         manifest.is_loaded = True
         self._save(manifest)
+        self._delete_rows()
+
+    def _delete_rows(self) -> None:
         for source in self.sources:
-            source.path.unlink()
+            source.path.unlink(missing_ok=True)
 
     def _save(self, manifest: Manifest) -> None:
         draft = self._manifest.with_suffix(".new")
