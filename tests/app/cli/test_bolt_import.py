@@ -278,6 +278,16 @@ def test_a_lost_snapshot_does_not_lead_to_a_second_copy(source, target, copy):
     assert copy()[0] == 0
 
 
+def test_a_name_that_the_target_uses_for_another_definition_is_listed(source, target, copy):
+    source.cypher("CREATE CONSTRAINT key FOR (n:Person) REQUIRE n.id IS UNIQUE")
+    source.cypher("CREATE INDEX name FOR (n:Person) ON (n.name)")
+    target.cypher("CREATE CONSTRAINT key FOR (n:Person) REQUIRE n.id IS NOT NULL")
+    target.cypher("CREATE INDEX name FOR (n:City) ON (n.name)")
+    code, said = copy()
+    assert (code, "0 indexes, 0 constraints" in said) == (3, True), said
+    assert "the constraint key: the target has a different one of that name" in said
+
+
 def test_failed_rows_and_constraints_are_listed(source, target, copy):
     source.cypher(RING)
     source.cypher("CREATE CONSTRAINT named FOR (n:Town) REQUIRE n.name IS NOT NULL")

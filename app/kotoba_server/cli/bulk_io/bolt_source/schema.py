@@ -45,6 +45,8 @@ class Definition(NamedTuple):
     name: str
     statement: str
     """Takes the parameters ``name`` and ``config``."""
+    scope: tuple[object, ...]
+    """The kind and what it covers, in a form that does not depend on the server."""
     config: Mapping[str, Any] = {}
 
 
@@ -98,7 +100,7 @@ def _with_type(row: dict[str, Any], owned: Mapping[Any, dict[str, Any]]) -> dict
 
 def _constraint(row: Mapping[str, Any], _remarks: list[str]) -> Definition:
     kind = str(row.get("type"))
-    requirement = next((text for end, text in _REQUIREMENTS.items() if kind.endswith(end)), None)
+    requirement = _requirement(kind)
     if requirement is None:
         raise _Unsupported(row.get("description") or f"the type {kind} is not supported")
     if requirement == "::":
@@ -106,7 +108,8 @@ def _constraint(row: Mapping[str, Any], _remarks: list[str]) -> Definition:
             raise _Unsupported(f"the property type {property_type} is not supported")
         requirement += f" {property_type}"
     target = f"FOR {_pattern(row)} REQUIRE ({_properties(row)}) IS {requirement}"
-    return Definition("constraint", _name(row), f"CREATE CONSTRAINT $name IF NOT EXISTS {target}")
+    statement = f"CREATE CONSTRAINT $name IF NOT EXISTS {target}"
+    return Definition("constraint", _name(row), statement, _scope(row))
 
 
 def _index(row: Mapping[str, Any], remarks: list[str]) -> Definition:
@@ -121,9 +124,20 @@ def _index(row: Mapping[str, Any], remarks: list[str]) -> Definition:
         target = f"{_pattern(row)} ON ({_properties(row)})"
     statement = f"CREATE {kind} INDEX $name IF NOT EXISTS FOR {target}"
     if kind not in ("FULLTEXT", "VECTOR"):
-        return Definition("index", _name(row), statement)
+        return Definition("index", _name(row), statement, _scope(row))
+    statement += " OPTIONS {indexConfig: $config}"
     config = _config(kind.lower(), row, remarks)
-    return Definition("index", _name(row), f"{statement} OPTIONS {{indexConfig: $config}}", config)
+    return Definition("index", _name(row), statement, _scope(row), config)
+
+
+def _scope(row: Mapping[str, Any]) -> tuple[object, ...]:
+    kind = str(row.get("type"))
+    names = (frozenset(row.get(column) or ()) for column in ("labelsOrTypes", "properties"))
+    return (_INDEX_KINDS.get(kind) or _requirement(kind), _is_of_nodes(row), *names)
+
+
+def _requirement(kind: str) -> str | None:
+    return next((text for end, text in _REQUIREMENTS.items() if kind.endswith(end)), None)
 
 
 def _config(kind: str, row: Mapping[str, Any], remarks: list[str]) -> dict[str, Any]:
@@ -186,7 +200,7 @@ async def create_schema(api: Api, schema: Schema, meter: Meter) -> list[Definiti
         return []
     meter.begin("indexes and constraints", float(len(schema.definitions) + 1), unit="definitions")
     failures: dict[str, str] = {}
-    for number, (_, name, statement, config) in enumerate(schema.definitions, start=1):
+    for number, (_, name, statement, _, config) in enumerate(schema.definitions, start=1):
         try:
             await _run(api, statement, name=name, config=config)
         except GaveUp:
@@ -195,18 +209,19 @@ async def create_schema(api: Api, schema: Schema, meter: Meter) -> list[Definiti
             failures[name] = str(error)
         meter.advance(float(number), 1)
     await _run(api, "CALL db.awaitIndexes()", accept=_REFUSED)  # The listing names a failed index.
-    indexes = await _run(api, "SHOW INDEXES YIELD name, failureMessage")
-    failures |= {name: why for name, why in indexes if why}
-    present = {
-        "index": {name for name, _ in indexes},
-        "constraint": {name for (name,) in await _run(api, "SHOW CONSTRAINTS YIELD name")},
-    }
+    indexes = await _run(api, "SHOW INDEXES YIELD *")
+    failures |= {row["name"]: row["failureMessage"] for row in indexes if row["failureMessage"]}
+    listed = {"index": indexes, "constraint": await _run(api, "SHOW CONSTRAINTS")}
+    scopes = {(subject, row["name"]): _scope(row) for subject in listed for row in listed[subject]}
     created = []
     for definition in schema.definitions:
         subject, name = definition[:2]
+        scope = scopes.get((subject, name))
+        if scope not in (None, definition.scope):  # IF NOT EXISTS is content with the name.
+            failures[name] = "the target has a different one of that name"
         if name in failures:
             schema.omitted.append(f"the {subject} {name}: {failures[name]}")
-        elif name in present[subject]:
+        elif scope is not None:
             created.append(definition)
         else:
             schema.remarks.append(f"the {subject} {name}: an equal one exists under another name")
@@ -215,8 +230,7 @@ async def create_schema(api: Api, schema: Schema, meter: Meter) -> list[Definiti
 
 async def _run(
     api: Api, statement: str, *, accept: tuple[int, ...] = (), **parameters: Any
-) -> list[Any]:
+) -> Listing:
     body = {"statement": statement, "parameters": parameters, "timeout_ms": _TIMEOUT_MS}
-    answer = await api.request("POST", "/v1/cypher", body=body, accept=accept)
-    rows: list[Any] = answer.json().get("rows", [])
-    return rows
+    result = (await api.request("POST", "/v1/cypher", body=body, accept=accept)).json()
+    return [dict(zip(result["columns"], row, strict=True)) for row in result.get("rows", [])]
