@@ -5,7 +5,7 @@ import json
 import shlex
 import shutil
 import sqlite3
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
@@ -286,6 +286,15 @@ def test_a_name_that_the_target_uses_for_another_definition_is_listed(source, ta
     code, said = copy()
     assert (code, "0 indexes, 0 constraints" in said) == (3, True), said
     assert "the constraint key: the target has a different one of that name" in said
+
+
+def test_a_driver_with_other_internals_is_refused_before_any_write(
+    source, target, copy, monkeypatch
+):
+    source.cypher(RING)
+    monkeypatch.setattr(Session, "begin_transaction", lambda *_, **__: nullcontext(object()))
+    code, said = copy()
+    assert (code, "pip install" in said, graph(target)) == (2, True, []), said
 
 
 def test_failed_rows_and_constraints_are_listed(source, target, copy):

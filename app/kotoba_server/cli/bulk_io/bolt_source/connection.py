@@ -12,6 +12,7 @@ from neo4j import READ_ACCESS, Driver, GraphDatabase, Session, Transaction
 from neo4j.exceptions import AuthError, ClientError, DatabaseError, DriverError, Neo4jError
 
 from kotoba_server.cli.bulk_io.bolt_source.address import PASSWORD_VARIABLE, Address
+from kotoba_server.cli.bulk_io.bolt_source.driver import unusable_driver
 from kotoba_server.cli.bulk_io.bolt_source.values import DECODERS
 from kotoba_server.cli.connection.credentials import ask_password
 from kotoba_server.cli.connection.tls_trust import tls_for
@@ -27,7 +28,9 @@ _FETCH_ALL: Final = -1
 back the rest.
 """
 _TIMEOUT_S: Final = 7 * 86_400.0
-"""Replaces the source's default timeout, which is meant for everyday transactions."""
+"""Replaces the source's default timeout, which is meant for everyday transactions. Neo4j 4.2 to 5.2
+keep their own if it is shorter.
+"""
 
 
 class Connection:
@@ -53,13 +56,16 @@ class Connection:
     def transaction(self) -> Iterator[Transaction]:
         """Yield a read transaction without a practical time limit, which decodes values exactly."""
         with self._session() as session, session.begin_transaction(timeout=_TIMEOUT_S) as reading:
-            # The driver has no public way to replace a decoder, or to abandon a result.
-            connection: Any = reading._connection
-            connection.hydration_handler.struct_hydration_functions.update(DECODERS)
+            try:  # The driver has no public way to replace a decoder, or to abandon a result.
+                connection: Any = reading._connection
+                connection.hydration_handler.struct_hydration_functions.update(DECODERS)
+                kill = connection.kill
+            except AttributeError:
+                raise unusable_driver() from None
             try:
                 yield reading
             except BaseException:
-                connection.kill()  # A rollback would first receive all remaining records.
+                kill()  # A rollback would first receive all remaining records.
                 raise
 
     def _session(self, database: str | None = None) -> Session:

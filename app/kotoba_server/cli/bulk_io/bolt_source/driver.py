@@ -8,7 +8,7 @@ from typing import Final
 
 from kotoba_server.command_errors import CommandFailed
 
-__all__ = ["import_driver"]
+__all__ = ["import_driver", "unusable_driver"]
 
 _UNNEEDED: Final = ("numpy", "pandas", "pyarrow")
 """The driver imports these if it can, to convert their types. That takes 0.5 s and 100 MB."""
@@ -22,9 +22,13 @@ def import_driver() -> None:
         import_module("neo4j")
         import_module("neo4j.vector")  # new in version 6
     except ImportError:
-        raise CommandFailed(
-            "--from needs Neo4j's driver 6: pip install 'kotoba-db-cluster[neo4j]'", exit_code=2
-        ) from None
+        raise unusable_driver() from None
     finally:
         for name in hidden:
             del sys.modules[name]
+
+
+def unusable_driver() -> CommandFailed:
+    """Return the error for a driver that is missing, or of an unsupported version."""
+    why = "--from needs Neo4j's driver, version 6.4 or a later 6"
+    return CommandFailed(f"{why}: pip install 'kotoba-db-cluster[neo4j]'", exit_code=2)
