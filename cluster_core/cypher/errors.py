@@ -17,6 +17,7 @@ __all__ = [
     "RUNTIME",
     "CypherError",
     "ErrorType",
+    "InvalidChangeIdentifier",
     "NeedsImplicitTransaction",
     "Phase",
     "ProcedureCallFailed",
@@ -124,6 +125,10 @@ class ProcedureCallFailed(CypherError):
 
     def __init__(self, message: str) -> None:
         super().__init__("ProcedureError", "ProcedureCallFailed", message)
+
+
+class InvalidChangeIdentifier(ProcedureCallFailed):
+    """A change identifier is malformed, too old, or of another database."""
 
 
 class ValidationFailed(ProcedureCallFailed):

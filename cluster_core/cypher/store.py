@@ -32,6 +32,7 @@ from cluster_core.common.deployment import Deployment
 from cluster_core.common.named_graphs import GraphCatalog
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
+from cluster_core.cypher.change_log import ChangeLog
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
@@ -417,6 +418,10 @@ class Store(Protocol):
 
     def graph_catalog(self) -> GraphCatalog:
         """Return the named graphs. A statement that uses them is not replayed."""
+        ...
+
+    def change_log(self) -> ChangeLog:
+        """Return the changes that were committed up to the snapshot."""
         ...
 
     def client(self) -> ClientInfo:

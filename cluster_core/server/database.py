@@ -375,6 +375,7 @@ class Database:
             self.advisory_locks,
             self.name,
             self._named_graphs,
+            self.feed,
         )
         return Statements(context, self._server.budgets.admission)
 

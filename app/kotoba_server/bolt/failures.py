@@ -12,6 +12,7 @@ from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.cypher.errors import (
     CypherError,
     ErrorType,
+    InvalidChangeIdentifier,
     NeedsImplicitTransaction,
     ProcedureCallFailed,
     SchemaError,
@@ -204,6 +205,8 @@ def _code_of(error: KotobaError, *, commits: bool) -> _Code:
     if isinstance(error, SchemaError):
         blame = "DatabaseError" if error.fault.endswith("Failed") else "ClientError"
         return _Code(f"{blame}.Schema.{error.fault}", _RULE)
+    if isinstance(error, InvalidChangeIdentifier):
+        return _Code("ClientError.ChangeDataCapture.InvalidIdentifier", _DATA)
     if isinstance(error, ProcedureCallFailed):
         return _Code("ClientError.Procedure.ProcedureCallFailed", _DATA)
     if isinstance(error, CypherError) and not isinstance(error, UnsupportedCommand):

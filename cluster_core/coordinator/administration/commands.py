@@ -10,7 +10,11 @@ from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, Users
 from cluster_core.common.principals import Privilege
 from cluster_core.coordinator.administration.context import Request
-from cluster_core.coordinator.administration.databases import create_database, drop_database
+from cluster_core.coordinator.administration.databases import (
+    alter_database,
+    create_database,
+    drop_database,
+)
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 
@@ -83,6 +87,7 @@ _COMMANDS: Final = {
     "GRANT PRIVILEGE": _Command("grant privilege", partial(_of_privileges, Users.grant)),
     "REVOKE PRIVILEGE": _Command("revoke privilege", partial(_of_privileges, Users.revoke)),
     "CREATE DATABASE": _Command("create the specified database", create_database),
+    "ALTER DATABASE": _Command("alter the specified database", alter_database),
     "DROP DATABASE": _Command("delete the specified database", drop_database),
 }
 

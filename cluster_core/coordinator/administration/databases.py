@@ -14,7 +14,14 @@ from cluster_core.cypher.errors import type_error
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from cluster_core.graph.model.temporal import DateTime
 
-__all__ = ["completion", "create_database", "drop_database", "listed_databases", "public_id"]
+__all__ = [
+    "alter_database",
+    "completion",
+    "create_database",
+    "drop_database",
+    "listed_databases",
+    "public_id",
+]
 
 _DAY_MS: Final = 86_400_000
 _STATUSES: Final = {
@@ -49,6 +56,17 @@ def _partition_count(options: Any) -> int:
     if type(count) not in (int, float) or count not in range(1, PARTITIONS_MAX + 1):
         raise InvalidRequest(f"`partitions` must be a whole number from 1 to {PARTITIONS_MAX:,}")
     return int(count)  # JavaScript sends a float
+
+
+async def alter_database(request: Request, name: str, if_exists: bool, capture_mode: str) -> bool:
+    """Accept the value of ``txLogEnrichment`` that always holds, and change nothing."""
+    if capture_mode.upper() != "FULL":
+        raise InvalidRequest("txLogEnrichment is always 'FULL', because the history is always kept")
+    known = await request.catalog.databases.recent(request.deadline)
+    if not if_exists and all(info.name != name.lower() for info in known):
+        failure = f"Failed to alter the specified database '{name[:63]}'"
+        raise DatabaseNotFound(f"{failure}: Database does not exist.")
+    return False
 
 
 async def drop_database(request: Request, name: str, if_exists: bool) -> bool:

@@ -38,7 +38,7 @@ from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock, format_timestamp
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp
+from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
 from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.coordinator.changefeed.versions import Versions
@@ -51,7 +51,7 @@ from cluster_core.errors import (
     RetryError,
 )
 from cluster_core.graph.evaluation.parts import decode_change
-from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.cid import cid_text, parse_cid
 from cluster_core.graph.model.events import Change, Resolved
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.methods import Method
@@ -272,16 +272,18 @@ class Feed:
 
         Raises HistoryLost, HistoryCollected, or InvalidRequest if it begins in the future.
         """
-        since = subscription.behind
-        if since is None:
-            return
+        if subscription.behind is not None:
+            self.require_start(subscription.behind)
+            self._start_catching_up(subscription)
+
+    def require_start(self, since: Timestamp) -> None:
+        """Raise as :meth:`resume` does, unless a reader may start after ``since``."""
         with suppress(ClockCeiling):  # wait for timestamps from while this server was down
             self._clock.require_come(since, margin_ms=self._offset_ms_max, where="since")
         if since < self._created_at:  # the subscriber may hold the graph of a dropped namesake
             created = format_timestamp(self._created_at)
             raise HistoryCollected(f"this database exists since {created}", kept_since=created)
         self._require_kept(since, "this reader")
-        self._start_catching_up(subscription)
 
     def _start_catching_up(self, subscription: Subscription) -> None:
         spawn(self._catch_up(subscription), self._tasks)
@@ -327,14 +329,14 @@ class Feed:
     async def _deliver_timestamp(self, subscription: Subscription, timestamp: Timestamp) -> None:
         """Deliver all changes of one timestamp, partition by partition."""
         for group in self._groups:
-            after = b""
+            last: Change | None = None
             while subscription.open:
-                read = partial(self._read_piece, group, timestamp, after)
+                read = partial(self.piece, group, timestamp, last)
                 piece = await _retry_while_open(subscription, read)
-                await self._give(subscription, [self._change(*one) for one in piece])
+                await self._give(subscription, piece)
                 if len(piece) < SLICE_CHANGES:
                     break
-                after = piece[-1][2]
+                last = piece[-1]
         if subscription.open:  # otherwise it got only some of them
             subscription.catch_up([], timestamp)
 
@@ -358,6 +360,18 @@ class Feed:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     # Reading.
+
+    @property
+    def kept_since(self) -> Timestamp:
+        """The oldest timestamp after which changes can be read, as far as this server knows."""
+        return max(self._router.kept_since(), self._sources.begins, self._created_at)
+
+    async def wait_closed(self, timestamp: Timestamp, deadline: float) -> None:
+        """Wait until ``timestamp`` is closed in every partition. Raises NoLeader."""
+        while self._closed_everywhere() < timestamp:
+            if not self._router.may_try_again(deadline - RETRY_S):
+                raise NoLeader("the changes of a partition are not final yet; ask again")
+            await asyncio.wait([self._closed.advanced()], timeout=RETRY_S)
 
     async def gather(self, after: Timestamp, upto: Timestamp) -> tuple[list[Change], Timestamp]:
         """Read ordered changes of all partitions, complete up to the returned timestamp.
@@ -439,6 +453,13 @@ class Feed:
         return await self._read_here(request.groups, request.after, request.upto, request.limit)
 
     # Reading one large timestamp in pieces.
+
+    async def piece(
+        self, group: GroupId, timestamp: Timestamp, last: Change | None
+    ) -> list[Change]:
+        """Read up to ``SLICE_CHANGES`` changes of a closed timestamp that follow ``last``."""
+        after = b"" if last is None else id_of(parse_cid(last.cid))
+        return [self._change(*stored) for stored in await self._read_piece(group, timestamp, after)]
 
     async def _read_piece(
         self, group: GroupId, timestamp: Timestamp, after: bytes

@@ -238,6 +238,10 @@ def _privilege(parser: TokenStream, preposition: str) -> _Arguments:
 
 # Databases.
 
+_NOT_ALTERED: Final = (
+    "a database can be created and dropped, but not altered, renamed, stopped or started"
+)
+
 
 def _waiting(parser: TokenStream) -> _Arguments:
     """A command always waits, for at most its timeout. ``WAIT`` adds a result."""
@@ -258,6 +262,16 @@ def _create_database(parser: ExpressionParser, *, replace: bool = False) -> _Arg
             raise parser.unexpected("a map or a parameter")
         arguments["options"] = parser.postfixed()
     return arguments | _waiting(parser)
+
+
+def _alter_database(parser: TokenStream) -> _Arguments:
+    arguments = {"name": _database(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+    if not parser.accept("SET", "OPTION", "TXLOGENRICHMENT"):
+        raise _unsupported(parser, _NOT_ALTERED)
+    if parser.key not in (STRING, PARAMETER):
+        raise parser.unexpected("a string or a parameter")
+    mode = _parameter(parser) if parser.key == PARAMETER else Constant(parser.take().text)
+    return arguments | {"capture_mode": mode} | _waiting(parser)
 
 
 def _drop_database(parser: TokenStream) -> _Arguments:
@@ -303,15 +317,14 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
         "CREATE DATABASE": _create_database,
         "CREATE OR REPLACE DATABASE": partial(_create_database, replace=True),
     },
+    "ALTER DATABASE": {"ALTER DATABASE": _alter_database},
     "DROP DATABASE": {"DROP DATABASE": _drop_database},
 }
 """For each command: the words that can begin it, and the parser of the rest."""
 
 _VERBS: Final = ("CREATE", "CREATE OR REPLACE", "DROP", "ALTER", "RENAME")
 _REFUSALS: Final = {
-    "a database can be created and dropped, but not altered, renamed, stopped or started": (
-        *product(("ALTER", "RENAME", "START", "STOP"), ("DATABASE",)),
-    ),
+    _NOT_ALTERED: (*product(("RENAME", "START", "STOP"), ("DATABASE",)),),
     "there are no aliases or composite databases": (
         *product(_VERBS, ("COMPOSITE DATABASE",)),
         *product((*_VERBS, "SHOW"), ("ALIAS", "ALIASES")),

@@ -30,6 +30,7 @@ from cluster_core.cypher.procedures.apoc import (
 )
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
 from cluster_core.cypher.procedures.apoc import util as apoc_util
+from cluster_core.cypher.procedures.cdc import procedures as cdc
 from cluster_core.cypher.procedures.gds import library as gds
 from cluster_core.cypher.procedures.signatures import ProceduralAggregate, Procedure
 
@@ -41,7 +42,7 @@ PROCEDURES: Final[dict[str, Procedure]] = {
         *(administration, database, indexes, schema, search, settings),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
         *(atomic, dynamic, export, load, rewire, type_properties),
-        *(algo, gds),
+        *(algo, cdc, gds),
     )
     for procedure in subject.TABLE
 }

@@ -13,6 +13,7 @@ from cluster_core.common.deployment import Deployment
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.changefeed.feed import Feed
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.named_graphs import NamedGraphs
 from cluster_core.coordinator.read.follower_reads import Freshness
@@ -57,6 +58,7 @@ class StatementContext:
     advisory_locks: AdvisoryLocks
     database: str
     named_graphs: NamedGraphs
+    feed: Feed
     speculation: Speculation = field(default_factory=Speculation)
 
     def snapshot_reader(

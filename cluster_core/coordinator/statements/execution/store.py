@@ -28,6 +28,7 @@ from cluster_core.common.deployment import Deployment
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.deletion import Deletion
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
@@ -452,6 +453,10 @@ class SnapshotStore:
             catalog = AttemptCatalog(self._context.named_graphs, activity, 0, number)
         self._graph_catalog, catalog.deadline = catalog, self.snapshot_reader.deadline
         return catalog
+
+    def change_log(self) -> SnapshotChangeLog:
+        self._begin_unrepeatable()  # garbage collection moves the start of the log
+        return SnapshotChangeLog(self._context, self.snapshot_reader)
 
     # Transaction commands.
 
