@@ -29,7 +29,7 @@ _NAMING: Final = frozenset(("name", "new_name", "copy_of", "home", "roles", "use
 class AdministrationProgram:
     """A prepared command. ``prepare`` compiles the query for its arguments."""
 
-    reads_files = in_transactions = is_autonomous = False
+    reads_files = in_transactions = is_autonomous = may_batch = False
     columns = ()
 
     def __init__(

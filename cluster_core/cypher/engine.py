@@ -23,6 +23,7 @@ from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.redaction import password_offset
 from cluster_core.cypher.administration import AdministrationProgram
+from cluster_core.cypher.binder.bound_tree import CallProcedure
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.binder.review import review
 from cluster_core.cypher.binder.scopes import StatementInfo
@@ -149,6 +150,13 @@ class _QueryProgram:
         batching = sum(it.in_transactions for it in self._info.procedures)
         self.requirements = Requirements.of(_privileges(self._info, mode))
         self.is_autonomous = self.in_transactions and batching == self._info.writes_in_transactions
+        self.may_batch = self.access == "write" and self._starts_with_only_write()
+
+    def _starts_with_only_write(self) -> bool:
+        """Test for a leading procedure that may batch. No row then has an outdated element."""
+        (first, *_), *others = self._query.branches
+        is_leading = isinstance(first, CallProcedure) and first.procedure.may_batch
+        return is_leading and not others and self._info.writes == 1
 
     @property
     def is_current(self) -> bool:

@@ -22,7 +22,7 @@ class SchemaProgram:
     """A prepared schema command. ``prepare`` compiles the query for its name and options."""
 
     reads_files = False
-    in_transactions = is_autonomous = False
+    in_transactions = is_autonomous = may_batch = False
     columns = ()
 
     def __init__(

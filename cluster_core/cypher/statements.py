@@ -94,6 +94,11 @@ class Program(Protocol):
         ...
 
     @property
+    def may_batch(self) -> bool:
+        """True if it can commit batches, but can also be a later statement of a transaction."""
+        ...
+
+    @property
     def reads_files(self) -> bool:
         """True if it has ``LOAD CSV``."""
         ...

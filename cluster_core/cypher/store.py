@@ -378,6 +378,11 @@ class Store(Protocol):
 
     # CALL { … } IN TRANSACTIONS.
 
+    @property
+    def runs_batches(self) -> bool:
+        """True if this store only reads, and its statement writes with :meth:`start_batch`."""
+        ...
+
     def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
         """Start ``work`` on ``rows`` input rows in a transaction that is retried on conflict.
 

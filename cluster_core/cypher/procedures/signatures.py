@@ -87,6 +87,10 @@ class Invocation(Protocol):
         """Load the unloaded elements among ``values``."""
         ...
 
+    def on(self, store: Store) -> Invocation:
+        """Return this call as the work of a batch sees it, with that batch's ``store``."""
+        ...
+
     async def prepare(self, text: str) -> Program:
         """Prepare dynamic Cypher, whose parameters may contain elements.
 
@@ -128,6 +132,8 @@ class Procedure:
     """Gets the arguments of a batch of calls first, so that the store caches their lookups."""
     in_transactions: bool = False
     """It commits batches by itself, like ``CALL { … } IN TRANSACTIONS``."""
+    may_batch: bool = False
+    """It commits batches if :attr:`Store.runs_batches`, and otherwise writes like any clause."""
     is_guard: bool = False
     """It may be called for the error that it raises, so a plan must not avoid the call."""
     reads_files: bool = False

@@ -388,3 +388,31 @@ async def test_graphs_are_refused_beyond_their_share_of_memory():
         config = {"embeddingDimension": 64, "featureProperties": ["v"], "propertyRatio": 1}
         with pytest.raises(TooLarge, match="the statement uses too much memory"):
             await rows_of(node, "CALL gds.fastRP.stats('more', $config)", config=config)
+
+
+async def test_a_leading_write_commits_batches_and_any_other_is_atomic():
+    limits = LimitConfig(statement_changes_max=8)
+    async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:
+        for _ in range(3):
+            await rows_of(node, "CREATE (hub:N) FOREACH (i IN [1, 2, 3] | CREATE (:N)-[:R]->(hub))")
+        await rows_of(node, "CALL gds.graph.project('g', 'N', {R: {orientation: 'UNDIRECTED'}})")
+        await rows_of(node, "CALL gds.degree.mutate('g', {mutateProperty: 'm'})")
+        write = """CALL gds.degree.write('g', {writeProperty: $name}) YIELD nodePropertiesWritten
+            MATCH (n) RETURN nodePropertiesWritten, sum(n[$name])"""
+        assert await rows_of(node, write, name="a") == [[12, 18]]
+        for call, created, properties in (
+            ("graph.nodeProperties.write('g', 'm')", 0, 12),
+            ("graph.relationship.write('g', 'R')", 18, 0),
+            ("nodeSimilarity.write('g', {writeRelationshipType: 'S', writeProperty: 's'})", 18, 18),
+        ):
+            counted = (await node.execute_cypher(f"CALL gds.{call}")).operations
+            assert (counted.relationships_created, counted.properties_set) == (created, properties)
+        assert await value_of(node, "MATCH (n) WHERE n.m = n.a RETURN count(*)") == 12
+
+        transaction = node.begin_cypher()
+        assert (await transaction.run(write, {"name": "b"})).rows == [[12, 18]]
+        with pytest.raises(TooLarge):
+            await transaction.run(write, {"name": "c"})
+        with pytest.raises(TooLarge):
+            await rows_of(node, f"MATCH (first) WITH first LIMIT 1 {write}", name="c")
+        assert await rows_of(node, "MATCH (n) RETURN count(n.b), count(n.c)") == [[12, 0]]

@@ -388,6 +388,10 @@ class SnapshotStore:
 
     # CALL { … } IN TRANSACTIONS.
 
+    @property
+    def runs_batches(self) -> bool:
+        return self._run_inner is not None
+
     def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
         if self._run_inner is None:
             raise NeedsImplicitTransaction

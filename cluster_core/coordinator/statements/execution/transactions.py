@@ -161,7 +161,7 @@ class OpenTransaction:
                 )
             self._require_allowed(prepared)
             is_first, self._has_run = not self._has_run, True
-            if prepared.program.in_transactions:
+            if prepared.program.in_transactions or (is_first and prepared.program.may_batch):
                 return await self._run_batches(prepared, store)
             while self._suspended and prepared.program.access != "read":
                 await self._suspended[0].buffer()

@@ -104,13 +104,8 @@ async def _write_nodes(
     watch, names = Stopwatch(call), _renaming(given)
     opened, options = await _open(call, name, config, "writeConcurrency")
     graph, indexes = opened.graph, _nodes_with(opened.graph, [*names], labels)
-    written = 0
-    for begin in range(
-        0, len(indexes), size := page_rows([graph.properties[key] for key in names])
-    ):
-        page = indexes[begin : begin + size]
-        columns = {target: graph.properties[key][page] for key, target in names.items()}
-        written += await stored.write_properties(call, graph, page, columns)
+    columns = {target: graph.properties[key] for key, target in names.items()}
+    written = await stored.write_properties(call, graph, indexes, columns, rows=indexes)
     row = {
         "graphName": name,
         "nodeProperties": sorted(names.values()),
@@ -279,7 +274,7 @@ TABLE: Final = (
         _write_nodes,
         "Writes node properties of a named graph to the database.",
         *(["*"], {}),
-        writes=True,
+        **stored.WRITES,
     ),
     one_row(
         "gds.graph.nodeProperties.drop",
@@ -326,7 +321,7 @@ TABLE: Final = (
             _write_relationships,
             "Writes the relationships of one type in a named graph to the database.",
             *(None, {}),
-            writes=True,
+            **stored.WRITES,
         )
         for subject, argument, kind in (
             ("relationship", "relationshipProperty", _S),

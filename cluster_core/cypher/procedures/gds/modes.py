@@ -122,7 +122,8 @@ async def _save_values(run: _Run) -> int:
     if shown is not None:
         indexes, values = indexes[shown], values[shown]
     if run.mode == "write":
-        return await stored.write_properties(run.call, graph, indexes, {name: values})
+        rows = np.arange(len(indexes))
+        return await stored.write_properties(run.call, graph, indexes, {name: values}, rows)
     if len(indexes) < len(graph.ids):
         run.call.keep(len(graph.ids) * values.itemsize * max(values.shape[1:], default=1))
         values = await compute(values.size, partial(filled, len(graph.ids), indexes, values))
@@ -285,7 +286,8 @@ class _Mode:
             counts = (f"{mode}Millis", form.saved) if self.saves else ()
             gives = {**algorithm.summary, **dict.fromkeys((*TIMES, *counts), _I)}
             gives["configuration"] = Kind.MAP
-            yield one_row(name, takes, gives, self.summarize, text, {}, writes=mode == "write")
+            options = stored.WRITES if mode == "write" else {}
+            yield one_row(name, takes, gives, self.summarize, text, {}, **options)
         takes = {"graphNameOrConfiguration": _S | Kind.MAP, "algoConfiguration": Kind.MAP}
         text = f"Estimates the memory of {name}."
         yield one_row(f"{name}.estimate", takes, ESTIMATE, self.estimate, text, {})

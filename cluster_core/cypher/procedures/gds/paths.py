@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
+from functools import partial
 from itertools import pairwise
 from typing import Final
 
@@ -100,15 +101,19 @@ async def write(
     with_costs: bool,
 ) -> int:
     """Create a relationship from the source to each target, and return their number."""
-    written = 0
+
+    async def connect(routes: list[list[int]], call: Invocation) -> int:
+        nodes = await _stored(call, subgraph, {tree.source, *(route[-1] for route in routes)})
+        written = 0
+        for route in routes:
+            values: dict[str, Datum] = {"totalCost": tree.costs.item(route[-1])}
+            values |= {"nodeIds": subgraph.node_ids.take(route).tolist()} if with_ids else {}
+            values |= {"costs": tree.costs.take(route).tolist()} if with_costs else {}
+            written += await stored.connect(call, name, nodes[route[0]], nodes[route[-1]], values)
+        return written
+
+    total = 0
     async with aclosing(_routes(call, tree, is_whole=with_ids or with_costs)) as pages:
         async for routes in pages:
-            nodes = await _stored(call, subgraph, {tree.source, *(route[-1] for route in routes)})
-            for route in routes:
-                values: dict[str, Datum] = {"totalCost": tree.costs.item(route[-1])}
-                values |= {"nodeIds": subgraph.node_ids.take(route).tolist()} if with_ids else {}
-                values |= {"costs": tree.costs.take(route).tolist()} if with_costs else {}
-                written += await stored.connect(
-                    call, name, nodes[route[0]], nodes[route[-1]], values
-                )
-    return written
+            total += await stored.in_batch(call, partial(connect, routes), len(routes))
+    return total

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import chain, islice
-from typing import Final, cast
+from typing import Final, TypeVar, cast
 
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.table import as_ids
@@ -19,7 +20,9 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Node
 
 __all__ = [
+    "WRITES",
     "connect",
+    "in_batch",
     "nodes_at",
     "nodes_by_id",
     "prefetch_nodes",
@@ -27,6 +30,11 @@ __all__ = [
     "write_relationships",
 ]
 
+T = TypeVar("T")
+
+WRITES: Final = {"writes": True, "may_batch": True}
+"""The options of a procedure that writes through :func:`in_batch`."""
+_BATCH_PAGES: Final = 10
 _PAGE: Final = 1_000
 _WRITE_WORK: Final = 10
 
@@ -72,19 +80,49 @@ async def nodes_at(call: Invocation, graph: Graph[Array], indexes: Array) -> lis
     return nodes
 
 
+async def in_batch(call: Invocation, write: Callable[[Invocation], Awaitable[T]], rows: int) -> T:
+    """Run ``write`` in a transaction of its own, as GDS does, if the statement allows that."""
+    if not call.store.runs_batches:
+        return await write(call)
+
+    async def work(store: Store) -> list[list[Datum]]:
+        return [[await write(call.on(store))]]
+
+    outcome = await call.store.start_batch(work, rows)
+    if outcome.error is not None:
+        raise outcome.error
+    call.store.renew()
+    assert outcome.rows is not None
+    return cast("T", outcome.rows[0][0])
+
+
+def _batches(call: Invocation, count: int, page_size: int) -> Iterator[list[slice]]:
+    """Yield the pages of each batch. A row may be two changes."""
+    size = max(min(_BATCH_PAGES * page_size, call.limits.statement_changes_max // 2), 1)
+    for first in range(0, count, size):
+        end = min(first + size, count)
+        yield [slice(begin, min(begin + page_size, end)) for begin in range(first, end, page_size)]
+
+
 async def write_properties(
-    call: Invocation, graph: Graph[Array], indexes: Array, columns: Mapping[str, Array]
+    call: Invocation, graph: Graph[Array], indexes: Array, columns: Mapping[str, Array], rows: Array
 ) -> int:
-    """Set the properties of nodes, and return how many. Each column has a row for each index."""
-    written, size = 0, page_rows([*columns.values()])
-    for begin in range(0, len(indexes), size):
-        page = slice(begin, begin + size)
-        nodes = await nodes_at(call, graph, indexes[page])
-        for node, properties in zip(nodes, _maps(columns, page, len(nodes)), strict=True):
-            if node is not None and properties:
-                call.store.set_properties(node, await storable(call, properties))
-                written += len(properties)
-    return written
+    """Set properties of the nodes at ``indexes`` from ``rows`` of ``columns``, and count them."""
+
+    async def write(pages: list[slice], call: Invocation) -> int:
+        written = 0
+        for page in pages:
+            nodes = await nodes_at(call, graph, indexes[page])
+            for node, values in zip(nodes, _maps(columns, rows[page], len(nodes)), strict=True):
+                if node is not None and values:
+                    call.store.set_properties(node, await storable(call, values))
+                    written += len(values)
+        return written
+
+    total = 0
+    for pages in _batches(call, len(indexes), page_rows([*columns.values()])):
+        total += await in_batch(call, partial(write, pages), pages[-1].stop - pages[0].start)
+    return total
 
 
 async def write_relationships(
@@ -94,18 +132,25 @@ async def write_relationships(
 
     As in GDS, an undirected one is written in both directions.
     """
-    created = properties = 0
-    for begin in range(0, len(edges.sources), _PAGE):
-        page = slice(begin, begin + _PAGE)
-        sources, targets = [
-            await nodes_at(call, graph, ends[page]) for ends in (edges.sources, edges.targets)
-        ]
-        maps = _maps(edges.properties, page, len(sources))
-        for source, target, values in zip(sources, targets, maps, strict=True):
-            for ends in [(source, target), (target, source)][: 1 + edges.is_undirected]:
-                if await connect(call, name, *ends, values):
-                    created, properties = created + 1, properties + len(values)
-    return created, properties
+
+    async def write(pages: list[slice], call: Invocation) -> tuple[int, int]:
+        created = properties = 0
+        for page in pages:
+            sources, targets = [
+                await nodes_at(call, graph, ends[page]) for ends in (edges.sources, edges.targets)
+            ]
+            maps = _maps(edges.properties, page, len(sources))
+            for source, target, values in zip(sources, targets, maps, strict=True):
+                for ends in [(source, target), (target, source)][: 1 + edges.is_undirected]:
+                    if await connect(call, name, *ends, values):
+                        created, properties = created + 1, properties + len(values)
+        return created, properties
+
+    counts = [
+        await in_batch(call, partial(write, pages), pages[-1].stop - pages[0].start)
+        for pages in _batches(call, len(edges.sources), _PAGE)
+    ]
+    return sum(created for created, _ in counts), sum(properties for _, properties in counts)
 
 
 async def connect(
@@ -123,7 +168,7 @@ async def connect(
     return True
 
 
-def _maps(columns: Mapping[str, Array], page: slice, count: int) -> list[dict[str, Datum]]:
+def _maps(columns: Mapping[str, Array], page: slice | Array, count: int) -> list[dict[str, Datum]]:
     """Return the values that are not missing, by row."""
     maps: list[dict[str, Datum]] = [{} for _ in range(count)]
     for name, column in columns.items():

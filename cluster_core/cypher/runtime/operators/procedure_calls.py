@@ -58,6 +58,11 @@ class ProcedureInvocation:
     async def load(self, values: Iterable[Datum]) -> None:
         await self._run.load(values)
 
+    def on(self, store: Store) -> ProcedureInvocation:
+        invocation = ProcedureInvocation(self._run, self._procedure, self.yielded)
+        invocation.store = store
+        return invocation
+
     async def prepare(self, text: str) -> Program:
         assert self._run.prepare is not None
         program = await self._run.prepare(text, self.limits, self.functions.database)

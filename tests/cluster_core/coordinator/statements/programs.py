@@ -26,6 +26,7 @@ class _Function:
     work: Work
     access: Access
     in_transactions: bool
+    may_batch = False
     reads_files: bool = False
     requirements = Requirements()
 
