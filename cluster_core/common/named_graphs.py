@@ -14,7 +14,7 @@ import msgspec
 
 from cluster_core.common.memory import Reservation
 
-__all__ = ["Edit", "GraphCatalog", "GraphEntry", "Part"]
+__all__ = ["Addition", "Edit", "GraphCatalog", "GraphEntry", "Part"]
 
 
 class GraphEntry(msgspec.Struct, array_like=True, frozen=True):
@@ -40,6 +40,8 @@ class Part:
 
 
 Edit = Callable[[list[GraphEntry]], list[GraphEntry]]
+Addition = tuple[GraphEntry | None, GraphEntry]
+"""An entry before and after a change that has freed none of its parts. None for a new graph."""
 
 
 class GraphCatalog(Protocol):
@@ -66,7 +68,7 @@ class GraphCatalog(Protocol):
     async def change(self, edit: Edit, parts: Sequence[Part] = ()) -> None:
         """Replace the entries atomically, and publish ``parts``. ``edit`` may run several times.
 
-        The change takes effect at once, and is not rolled back with the transaction.
+        The change takes effect at once, and only a conflict undoes it, if it is an addition.
         """
         ...
 

@@ -128,13 +128,16 @@ class NamedGraphs:
             kept = [entry for entry in catalog.entries if missing.isdisjoint(entry.parts)]
             await self._swap(_Catalog(catalog.revision + 1, kept), (), deadline)
 
-    async def change(self, edit: Edit, parts: Sequence[Part], deadline: float) -> None:
+    async def change(
+        self, edit: Edit, parts: Sequence[Part], deadline: float
+    ) -> tuple[list[GraphEntry], list[GraphEntry]]:
+        """Apply ``edit``, and return the entries before and after it."""
         require_version(self._router.cluster_version(), NAMED_GRAPHS, "a named graph")
         while True:
             catalog = await self._current(deadline)
             changed = _Catalog(catalog.revision + 1, edit(catalog.entries))
             if changed.entries == catalog.entries or await self._swap(changed, parts, deadline):
-                return
+                return catalog.entries, changed.entries
 
     async def _current(self, deadline: float) -> _Catalog:
         soon = min(deadline, within(self._limits.timeout_ms / 1000))

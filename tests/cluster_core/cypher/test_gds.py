@@ -16,7 +16,7 @@ from cluster_core.common.principals import Principal
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo.table import BY_NODE
-from cluster_core.errors import Forbidden, TooLarge
+from cluster_core.errors import Conflict, Forbidden, TooLarge
 from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -299,6 +299,26 @@ async def test_a_statement_that_the_server_runs_again_repeats_its_changes(node, 
         refusals.append(False)
         assert (len(await rows_of(node, statement)), refusals) == (1, [])
     assert await value_of(node, "RETURN gds.graph.exists('again')") is False
+
+
+async def test_a_transaction_that_conflicts_can_run_again(node):
+    async def attempt(*, is_disturbed):
+        transaction = node.begin_cypher(timeout_ms=60_000)
+        await transaction.run("CALL gds.graph.project('again', 'N', 'R')")
+        for graph in ("again", "g"):
+            await transaction.run("CALL gds.degree.mutate($g, {mutateProperty: 'd'})", {"g": graph})
+        await transaction.run("MATCH (n:N {i: 0}) SET n.visits = coalesce(n.visits, 0) + 1")
+        if is_disturbed:
+            await rows_of(node, "MATCH (n:N {i: 0}) SET n.visits = 10")
+        await transaction.commit()
+
+    with pytest.raises(Conflict):
+        await attempt(is_disturbed=True)
+    await attempt(is_disturbed=False)
+    listed = "CALL gds.graph.list() YIELD graphName, schema RETURN graphName, keys(schema.nodes.N)"
+    found = {name: set(keys) for name, keys in await rows_of(node, listed)}
+    assert found == {"again": {"d"}, "g": set("div")}
+    assert await value_of(node, "MATCH (n:N {i: 0}) RETURN n.visits") == 11
 
 
 async def test_a_graph_belongs_to_its_user_and_its_database(node):

@@ -27,6 +27,7 @@ from cluster_core.common.activity import (
 )
 from cluster_core.common.cancellation import Timeout, Timers
 from cluster_core.common.hlc import first_of_ms, rfc3339
+from cluster_core.common.named_graphs import Addition
 from cluster_core.common.ports import Clock
 from cluster_core.common.principals import Privilege
 from cluster_core.common.redaction import REDACTED, password_offset, redacted
@@ -120,6 +121,8 @@ class Activity:
     """Why the transaction was terminated."""
     journal: Mapping[Hashable, tuple[object, object]] = MappingProxyType({})
     """The current statement's changes of named graphs, each with its attempt and its outcome."""
+    graph_additions: tuple[Addition, ...] = ()
+    """The additions of all its statements to named graphs, which a conflict undoes."""
     privileges: frozenset[Privilege | Literal["admin"]] = frozenset()
     """The privileges that its statements have needed."""
 

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 from cluster_core.common.named_graphs import Edit, GraphEntry, Part
 from cluster_core.coordinator.named_graphs import NamedGraphs
 from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.errors import KotobaError
 
-__all__ = ["AttemptCatalog"]
+__all__ = ["AttemptCatalog", "undo_additions"]
 
 
 @dataclass(eq=False)
@@ -39,7 +41,11 @@ class AttemptCatalog:
 
     async def change(self, edit: Edit, parts: Sequence[Part] = ()) -> None:
         self.cache.clear()
-        await self.graphs.change(edit, parts, self.deadline)
+        before, after = await self.graphs.change(edit, parts, self.deadline)
+        by_id = {entry.id: entry for entry in before}
+        for entry in after:
+            if (old := by_id.get(entry.id)) is None or old.parts.keys() < entry.parts.keys():
+                self.activity.graph_additions += ((old, entry),)
 
     def record(self, change: Hashable, outcome: object = True) -> None:
         self.activity.journal = {**self.activity.journal, change: (self._attempt, outcome)}
@@ -47,3 +53,21 @@ class AttemptCatalog:
     def earlier(self, change: Hashable) -> object:
         attempt, outcome = self.activity.journal.get(change, (None, None))
         return None if attempt is self._attempt else outcome
+
+
+async def undo_additions(graphs: NamedGraphs, activity: Activity, deadline: float) -> None:
+    """Try to remove the graphs, properties and types that a transaction has added.
+
+    Its driver runs it again after a conflict, and would find their names taken. A graph that has
+    been changed in another way since stays as it is.
+    """
+
+    def edit(entries: list[GraphEntry]) -> list[GraphEntry]:
+        for before, after in reversed(activity.graph_additions):
+            restored = (before if entry == after else entry for entry in entries)
+            entries = [entry for entry in restored if entry is not None]
+        return entries
+
+    if activity.graph_additions:
+        with suppress(KotobaError):  # the client needs the conflict, not this error
+            await graphs.change(edit, (), deadline)

@@ -32,6 +32,7 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.graph_catalog import undo_additions
 from cluster_core.coordinator.statements.execution.history import History
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.coordinator.statements.execution.retry import (
@@ -169,8 +170,9 @@ class OpenTransaction:
             if self._activity.client.wants_notifications:
                 has_changes = bool(store.changes.touched)
                 result = await self._notifier.annotated(prepared, result, has_changes=has_changes)
-        except BaseException:
+        except BaseException as error:
             self.rollback()
+            await self._prepare_retry(error)
             raise
         finally:
             if not self.is_open:  # the statement may have taken memory since the rollback
@@ -330,10 +332,18 @@ class OpenTransaction:
         self._close()  # the transaction ends whatever the outcome
         try:
             return await self._commit(store, history)
+        except Conflict as error:
+            await self._prepare_retry(error)
+            raise
         finally:
             self._locks.release()
             store.account.close()
             self._activity.end()
+
+    async def _prepare_retry(self, error: BaseException) -> None:
+        if isinstance(error, Conflict):
+            deadline = in_ms(self._context.limits.timeout_ms)
+            await undo_additions(self._context.named_graphs, self._activity, deadline)
 
     async def _commit(self, store: SnapshotStore, history: History | None) -> Timestamp:
         if not store.changes.touched:
