@@ -36,7 +36,7 @@ class Embedding(NamedTuple):
 
 def fastrp_bytes(graph: EdgeList, dimension: int) -> int:
     step = 48 * min(graph.nodes * dimension, STEP_ITEMS + dimension)
-    return (64 + 20 * dimension) * graph.nodes + 80 * graph.edges + step
+    return (64 + 16 * dimension) * graph.nodes + 80 * graph.edges + step
 
 
 def features_bytes(graph: EdgeList, embedding: Embedding, width: int) -> int:
@@ -53,13 +53,14 @@ def fastrp(graph: EdgeList, embedding: Embedding, features: Array | None = None)
     for rows in _blocks(np.ones(graph.nodes, np.int64), embedding.dimension):
         result[rows] = embedding.self_influence * _normalized(vectors[rows])
         yield array_work(STEP_ITEMS)
-    following = np.empty_like(vectors)
+    following = np.empty_like(result)  # unit vectors need less range than the initial ones
     for weight in embedding.iteration_weights:
         for rows in _blocks(degrees + 1, embedding.dimension):
             following[rows] = _normalized(matrix[rows] @ vectors)
             result[rows] += weight * following[rows]
             yield array_work(STEP_ITEMS)
-        vectors, following = following, vectors
+        vectors[:] = following
+        yield array_work(vectors.size)
     return result
 
 
