@@ -321,6 +321,18 @@ async def test_a_transaction_that_conflicts_can_run_again(node):
     assert await value_of(node, "MATCH (n:N {i: 0}) RETURN n.visits") == 11
 
 
+async def test_an_admin_reaches_the_graphs_of_a_dropped_user_and_of_a_namesake(node):
+    dropped = client_with("ada", "access", "read")
+    namesake = ClientInfo(username="ada", principal=client_with("ada2", "access", "read").principal)
+    await row_of(node, "CALL gds.graph.project('own', 'N', [])", dropped)
+    await row_of(node, "CALL gds.graph.project('own', 'City', [])", namesake)
+    estimate = "CALL gds.wcc.stats.estimate('own', {username: 'ada'})"
+    for nodes in (1, 18):
+        assert (await row_of(node, estimate))["nodeCount"] == nodes
+        drop = "CALL gds.graph.drop('own', true, '', 'ada')"
+        assert (await row_of(node, drop))["nodeCount"] == nodes
+
+
 async def test_a_graph_belongs_to_its_user_and_its_database(node):
     reader, other = (client_with(name, "access", "read") for name in ("ada", "bob"))
     for statement in (

@@ -90,12 +90,15 @@ async def visible(call: Invocation, username: str | None = None) -> list[GraphEn
 
 
 async def _find(call: Invocation, name: str, username: str | None) -> GraphEntry | None:
-    """Return the caller's graph of this name. An admin may also name that of another owner."""
+    """Return the caller's graph of this name. An admin may also name that of another owner.
+
+    A dropped user's graph may have the ``username`` of a later user's. The later one is returned.
+    """
     named = [entry for entry in await visible(call, username) if entry.name == name]
     named = [entry for entry in named if entry.owner == _owner(call)] or named
-    if len(named) > 1:
+    if len(named) > 1 and not username:
         raise ProcedureCallFailed(f"several users have a graph `{name}`: give a `username`")
-    return named[0] if named else None
+    return named[-1] if named else None
 
 
 def _checked(name: Datum) -> str:

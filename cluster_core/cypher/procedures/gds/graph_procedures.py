@@ -83,10 +83,10 @@ async def _size(
     )
 
 
-async def projected_size(call: Invocation, graph: Datum) -> tuple[int, int]:
+async def projected_size(call: Invocation, graph: Datum, username: str | None) -> tuple[int, int]:
     """Return the size of a named graph, or of the projection that a map describes."""
     if type(graph) is not dict:
-        schema = catalog.schema_of(await catalog.require(call, graph))
+        schema = catalog.schema_of(await catalog.require(call, graph, username))
         return schema.ids.shape[0], sum(map(catalog.relationship_count, schema.types.values()))
     names = "nodeProjection", "relationshipProjection"
     options = Options(graph, *_OPTIONS, *_SIZES, *names)

@@ -267,7 +267,7 @@ class _Mode:
 
     async def estimate(self, call: Invocation, graph: Datum, config: Datum) -> dict[str, Datum]:
         options, job = self.plan(config)
-        nodes, edges = await projected_size(call, graph)
+        nodes, edges = await projected_size(call, graph, options.value("username", _S))
         shape = np.broadcast_to(np.int32(0), edges * (2 if job.orientation == "UNDIRECTED" else 1))
         weights = None if options.selection().weight is None else shape
         size = selection_bytes(nodes, edges) + job.size_bytes(
