@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from contextlib import closing
 from random import Random
 
 import networkx as nx
@@ -17,6 +18,7 @@ from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotRe
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo.table import BY_NODE
 from cluster_core.errors import Conflict, Forbidden, TooLarge
+from cluster_core.graph.model.events import Change, Resolved
 from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -448,3 +450,24 @@ async def test_a_leading_write_commits_batches_and_any_other_is_atomic():
         with pytest.raises(TooLarge):
             await rows_of(node, f"MATCH (first) WITH first LIMIT 1 {write}", name="c")
         assert await rows_of(node, "MATCH (n) RETURN count(n.b), count(n.c)") == [[12, 0]]
+
+
+async def test_named_graphs_stay_out_of_backups_exports_and_change_feeds():
+    """Backups and exports consist of the segments that ``archive_page`` returns."""
+    async with single_node(ClusterConfig(partition_count=1)) as node:
+        await rows_of(node, "CREATE (:N)-[:R]->(:N)")
+        begin = node.now()
+        await rows_of(node, "CALL gds.graph.project('g', 'N', 'R')")
+        await rows_of(node, "CALL gds.degree.mutate('g', {mutateProperty: 'd'})")
+        end = node.now()
+        marker = await node.execute_cypher("CREATE (:Marker)")
+        changes = []
+        with closing(node.subscribe_events(("Change",), entities=True, since=begin)) as events:
+            async for event in events:
+                if isinstance(event, Change):
+                    changes.append(event.entity.labels)
+                elif isinstance(event, Resolved) and event.timestamp >= marker.timestamp:
+                    break
+        assert [list(labels) for labels in changes] == [["Marker"]]
+        assert (await node.archive_page(0, after=begin, upto=end)).is_empty
+        assert not (await node.archive_page(0, after=end, upto=marker.timestamp)).is_empty
