@@ -19,6 +19,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo.table import BY_NODE
 from cluster_core.errors import Conflict, Forbidden, TooLarge
 from cluster_core.graph.model.events import Change, Resolved
+from cluster_core.scan.plan import FindNodes
 from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -453,13 +454,15 @@ async def test_a_leading_write_commits_batches_and_any_other_is_atomic():
 
 
 async def test_named_graphs_stay_out_of_backups_exports_and_change_feeds():
-    """Backups and exports consist of the segments that ``archive_page`` returns."""
+    """A backup has the segments of ``archive_page``, and an export the results of queries."""
     async with single_node(ClusterConfig(partition_count=1)) as node:
         await rows_of(node, "CREATE (:N)-[:R]->(:N)")
         begin = node.now()
         await rows_of(node, "CALL gds.graph.project('g', 'N', 'R')")
         await rows_of(node, "CALL gds.degree.mutate('g', {mutateProperty: 'd'})")
         end = node.now()
+        exported = await node.execute_query(FindNodes())
+        assert [dict(row.properties) for row in exported.rows] == [{}, {}]
         marker = await node.execute_cypher("CREATE (:Marker)")
         changes = []
         with closing(node.subscribe_events(("Change",), entities=True, since=begin)) as events:
