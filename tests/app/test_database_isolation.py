@@ -19,6 +19,7 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, KeyConfig, LimitConfig
 from cluster_core.cypher.procedures import PROCEDURES, SHOWN
+from cluster_core.cypher.procedures.algo.table import BY_NODE
 from cluster_core.cypher.values import Kind
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.access.roles import ADMIN, OPEN, ROUTES, WATCH_ALL, WEBSOCKET
@@ -322,7 +323,15 @@ def call_of(procedure, arguments) -> str:
     return f"{match} {call} YIELD {outputs} RETURN *" if outputs else f"{match} {call}"
 
 
-async def test_every_procedure_and_listing_stays_in_its_database():
+@pytest.mark.parametrize("is_exhaustive", [False, pytest.param(True, marks=pytest.mark.full)])
+async def test_every_procedure_and_listing_stays_in_its_database(is_exhaustive):
+    """In the gate, the degree stands for the GDS algorithms whose modes come from the same code."""
+    others = tuple(f"gds.{algorithm.name}." for algorithm in BY_NODE if algorithm.name != "degree")
+    procedures = [
+        procedure
+        for name, procedure in PROCEDURES.items()
+        if is_exhaustive or not name.startswith(others)
+    ]
     async with tenancy() as served:
         other = served.known[OTHER]
         foreign = {
@@ -335,7 +344,7 @@ async def test_every_procedure_and_listing_stays_in_its_database():
             },
         }
         succeeded = 0
-        for procedure in PROCEDURES.values():
+        for procedure in procedures:
             if procedure.name.startswith("gds.graph."):
                 await served.cypher(OWN, PROJECT)
             for arguments in (ARGUMENTS, foreign):
@@ -343,11 +352,11 @@ async def test_every_procedure_and_listing_stays_in_its_database():
                 response = await served.cypher(OWN, statement, parameters={"cid": other.node})
                 require_no_leak(response)
                 succeeded += response.is_success
-            for name in (OTHER, "neo4j"):
+            for name in (OTHER, "neo4j") if is_exhaustive else (OTHER,):
                 refused = await served.cypher(name, call_of(procedure, ARGUMENTS))
                 require_no_leak(refused)
                 assert refused.status_code == 403 or procedure.privilege is None, refused.text
-        assert succeeded > len(PROCEDURES)
+        assert succeeded > len(procedures)
         listings = [f"SHOW {name.upper()} YIELD *" for name in SHOWN]
         terminations = [f"TERMINATE TRANSACTION '{served.known['neo4j'].transaction}'"]
         for statement in (*listings, *terminations):
