@@ -228,8 +228,8 @@ async def _to_undirected(call: Invocation, name: Datum, config: Datum) -> dict[s
     require_known([source], opened.graph.types, "relationship type")
     edges, given = opened.graph.types[source], options.value("aggregation", _S | _M)
     if type(given) is dict:
-        each, overall = Options(given, *edges.properties), "DEFAULT"
-        by_property = {key: each.choice(key, AGGREGATIONS) for key in edges.properties}
+        choices, overall = Options(given, *edges.properties), "DEFAULT"
+        by_property = {key: choices.choice(key, AGGREGATIONS) for key in edges.properties}
     else:
         overall = options.choice("aggregation", AGGREGATIONS)
         by_property = dict.fromkeys(edges.properties, overall)

@@ -89,7 +89,7 @@ class Graph(Generic[A]):
     def converted(self, convert: Callable[[A], B]) -> Graph[B]:
         """Return the same graph with ``convert`` applied to each array."""
 
-        def each(arrays: Mapping[str, A]) -> dict[str, B]:
+        def convert_all(arrays: Mapping[str, A]) -> dict[str, B]:
             return {name: convert(array) for name, array in arrays.items()}
 
         labels = {
@@ -100,14 +100,16 @@ class Graph(Generic[A]):
             name: Relationships(
                 convert(edges.sources),
                 convert(edges.targets),
-                each(edges.properties),
+                convert_all(edges.properties),
                 edges.is_undirected,
             )
             for name, edges in self.types.items()
         }
         words = None if self.words is None else convert(self.words)
         details = self.configuration, self.degrees, self.created_ms, self.modified_ms
-        return Graph(convert(self.ids), words, labels, each(self.properties), types, *details)
+        return Graph(
+            convert(self.ids), words, labels, convert_all(self.properties), types, *details
+        )
 
     def with_property(self, name: str, values: A, labels: Iterable[str]) -> Graph[A]:
         extended = {

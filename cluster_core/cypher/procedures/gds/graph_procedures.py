@@ -20,6 +20,7 @@ from cluster_core.cypher.procedures.gds.calls import (
     size_text,
 )
 from cluster_core.cypher.procedures.gds.projection import (
+    ANY_FORM,
     Projection,
     node_projection,
     project,
@@ -34,7 +35,6 @@ from cluster_core.graph.model.temporal import zoned
 __all__ = ["TABLE", "projected_size"]
 
 _I, _S, _M = Kind.INTEGER, Kind.STRING, Kind.MAP
-_ANY_FORM: Final = _S | Kind.LIST | _M
 _PROPERTIES: Final = ("nodeProperties", "relationshipProperties")
 _SIZES: Final = ("nodeCount", "relationshipCount")
 _OPTIONS: Final = (*JOB_OPTIONS, "readConcurrency", "validateRelationships", *_PROPERTIES)
@@ -42,7 +42,7 @@ _COUNT_MAX: Final = 1 << 40
 
 
 def _projections(options: Options, nodes: Datum, types: Datum) -> tuple[Projection, Projection]:
-    of_nodes, of_types = (options.value(name, _ANY_FORM, []) for name in _PROPERTIES)
+    of_nodes, of_types = (options.value(name, ANY_FORM, []) for name in _PROPERTIES)
     return node_projection(nodes, of_nodes), relationship_projection(types, of_types)
 
 
@@ -75,10 +75,11 @@ async def _size(
         raise argument_error(f"an estimate takes counts of at most {_COUNT_MAX}")
     if node_count is not None or edge_count is not None:
         return node_count or 0, edge_count or 0
-    return sum([await _count(call, "nodes", each["label"]) for each in nodes.values()]), sum(
+    return sum([await _count(call, "nodes", details["label"]) for details in nodes.values()]), sum(
         [
-            await _count(call, "edges", each["type"]) * (1 + (each["orientation"] == "UNDIRECTED"))
-            for each in types.values()
+            await _count(call, "edges", details["type"])
+            * (1 + (details["orientation"] == "UNDIRECTED"))
+            for details in types.values()
         ]
     )
 
@@ -90,7 +91,7 @@ async def projected_size(call: Invocation, graph: Datum, username: str | None) -
         return schema.ids.shape[0], sum(map(catalog.relationship_count, schema.types.values()))
     names = "nodeProjection", "relationshipProjection"
     options = Options(graph, *_OPTIONS, *_SIZES, *names)
-    projections = _projections(options, *(options.value(name, _ANY_FORM, "*") for name in names))
+    projections = _projections(options, *(options.value(name, ANY_FORM, "*") for name in names))
     return await _size(call, options, *projections)
 
 
@@ -101,8 +102,8 @@ async def _estimate(
     options = Options(config, *_OPTIONS, *_SIZES)
     nodes, types = _projections(options, nodes, types)
     node_count, edge_count = await _size(call, options, nodes, types)
-    names = {name for each in nodes.values() for name in each["properties"]}
-    widest = max((len(each["properties"]) for each in types.values()), default=0)
+    names = {name for details in nodes.values() for name in details["properties"]}
+    widest = max((len(details["properties"]) for details in types.values()), default=0)
     size = (16 + len(nodes) + 8 * len(names)) * node_count + 8 * (1 + widest) * edge_count
     return estimate(call, "graph", size, node_count, edge_count)
 
@@ -126,21 +127,23 @@ def _described(call: Invocation, entry: GraphEntry) -> list[Datum]:
         name: _property_types((key, graph.properties[key]) for key in label.properties)
         for name, label in graph.labels.items()
     }
-    types = {name: _property_types(each.properties.items()) for name, each in graph.types.items()}
+    types = {
+        name: _property_types(stored.properties.items()) for name, stored in graph.types.items()
+    }
     oriented = {
         name: {
-            "direction": "UNDIRECTED" if each.is_undirected else "DIRECTED",
+            "direction": "UNDIRECTED" if stored.is_undirected else "DIRECTED",
             "properties": types[name],
         }
-        for name, each in graph.types.items()
+        for name, stored in graph.types.items()
     }
     return [
         *(graph.degrees, entry.name, call.functions.database, "local", size_text(size), size),
         *(nodes, edges, graph.configuration, edges / max(nodes * (nodes - 1), 1)),
         *(zoned(time_ms * 10**6, 0) for time_ms in (graph.created_ms, graph.modified_ms)),
         *(
-            {"nodes": labels, "relationships": each, "graphProperties": {}}
-            for each in (types, oriented)
+            {"nodes": labels, "relationships": by_type, "graphProperties": {}}
+            for by_type in (types, oriented)
         ),
     ]
 
@@ -164,7 +167,7 @@ async def _drop(
     return [_described(call, entry)[1:] for entry in dropped]
 
 
-_PROJECTIONS: Final = {"nodeProjection": _ANY_FORM, "relationshipProjection": _ANY_FORM}
+_PROJECTIONS: Final = {"nodeProjection": ANY_FORM, "relationshipProjection": ANY_FORM}
 _INFO: Final = {
     "degreeDistribution": _M,
     **dict.fromkeys(("graphName", "database", "databaseLocation", "memoryUsage"), _S),

@@ -300,12 +300,12 @@ _ACTIONS: Final = {
     "mutate": "Adds the results to the named graph.",
 }
 _TARGETS: Final = ("targetNode", "targetNodes")
-_FROM_ONE: Final = tuple(name for name in DIJKSTRA.options if name not in _TARGETS)
+_SINGLE_SOURCE: Final = tuple(name for name in DIJKSTRA.options if name not in _TARGETS)
 _FORMS: Final = (
     *((algorithm, _VALUES) for algorithm in BY_NODE),
     (NODE_SIMILARITY, _PAIRS),
     (DIJKSTRA._replace(name="shortestPath.dijkstra"), _PATHS),
-    (DIJKSTRA._replace(name="allShortestPaths.dijkstra", options=_FROM_ONE), _PATHS),
+    (DIJKSTRA._replace(name="allShortestPaths.dijkstra", options=_SINGLE_SOURCE), _PATHS),
 )
 
 TABLE: Final = tuple(

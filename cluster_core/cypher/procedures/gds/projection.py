@@ -26,6 +26,7 @@ from cluster_core.cypher.values import Datum, Kind
 
 __all__ = [
     "AGGREGATIONS",
+    "ANY_FORM",
     "Projection",
     "aggregated",
     "node_projection",
@@ -46,7 +47,7 @@ _REDUCTIONS: Final = {
 }
 AGGREGATIONS: Final = ("DEFAULT", "NONE", *_REDUCTIONS)
 _NAMES_MAX: Final = 200
-_ANY_FORM: Final = Kind.STRING | Kind.LIST | Kind.MAP
+ANY_FORM: Final = Kind.STRING | Kind.LIST | Kind.MAP
 _AGGREGATED_EDGE_BYTES: Final = 64
 
 
@@ -72,21 +73,21 @@ def _long_form(given: Datum, key: str) -> Projection:
 
 def _properties(options: Options, shared: Datum, aggregation: str | None = None) -> Projection:
     """Return the properties of a label, or with ``aggregation`` those of a type."""
-    own = options.value("properties", _ANY_FORM, [])
+    own = options.value("properties", ANY_FORM, [])
     found = _long_form(shared or [], "property") | _long_form(own, "property")
     for name, details in found.items():
         names = ["property", "defaultValue", *(["aggregation"] if aggregation else [])]
-        each = Options(details, *names)
-        each.required("property", Kind.STRING)
-        default = each.value(
+        settings = Options(details, *names)
+        settings.required("property", Kind.STRING)
+        default = settings.value(
             "defaultValue", Kind.NUMBER if aggregation else Kind.NUMBER | Kind.LIST
         )
         if type(default) is list and not {int, float}.issuperset(map(type, default)):
             raise type_error("a `defaultValue` must be a number or a list of numbers")
         if aggregation:
-            chosen = each.choice("aggregation", AGGREGATIONS)
-            each.used["aggregation"] = aggregation if chosen == "DEFAULT" else chosen
-        found[name] = each.used
+            chosen = settings.choice("aggregation", AGGREGATIONS)
+            settings.used["aggregation"] = aggregation if chosen == "DEFAULT" else chosen
+        found[name] = settings.used
     return found
 
 
@@ -198,16 +199,16 @@ async def _relationships(
     properties, types = details["properties"], selected_names([details["type"]])
     selection = Selection(labels, types, None, None, len(properties) > 1, is_any_number=True)
     columns: dict[str, Array] = {}
-    for name, each in properties.items():
-        weight = None if each["property"] == "*" else each["property"]
+    for name, settings in properties.items():
+        weight = None if settings["property"] == "*" else settings["property"]
         sources, targets, values = await _edges(call, selection._replace(weight=weight))
         is_missing = np.isnan(values)
-        if each["defaultValue"] is None and len(values) and is_missing.all():
-            raise _absent(each, "relationship")
+        if settings["defaultValue"] is None and len(values) and is_missing.all():
+            raise _absent(settings, "relationship")
         columns[name] = (
             values
-            if each["defaultValue"] is None
-            else np.where(is_missing, each["defaultValue"], values)
+            if settings["defaultValue"] is None
+            else np.where(is_missing, settings["defaultValue"], values)
         )
     if not properties:
         sources, targets, _ = await _edges(call, selection)
@@ -216,7 +217,7 @@ async def _relationships(
     ends = numbers.take(sources), numbers.take(targets)
     sources, targets = ends[::-1] if details["orientation"] == "REVERSE" else ends
     edges = Relationships(sources, targets, columns, details["orientation"] == "UNDIRECTED")
-    by_property = {name: each["aggregation"] for name, each in properties.items()}
+    by_property = {name: settings["aggregation"] for name, settings in properties.items()}
     return await aggregated(call, edges, details["aggregation"], by_property)
 
 
@@ -235,7 +236,7 @@ async def _edges(call: Invocation, selection: Selection) -> tuple[Array, Array, 
 async def aggregated(
     call: Invocation, edges: Relationships[Array], overall: str, by_property: Mapping[str, str]
 ) -> Relationships[Array]:
-    """Merge parallel relationships, if any aggregation asks for that."""
+    """Merge parallel relationships, if any aggregation is set."""
     chosen = {overall, *by_property.values()}
     if chosen.isdisjoint(_REDUCTIONS):
         return edges

@@ -1,4 +1,4 @@
-"""The way back from a named graph to the database: finds stored nodes, and writes results."""
+"""Write-back: finds the stored nodes of a named graph, and writes results to the database."""
 
 from __future__ import annotations
 
