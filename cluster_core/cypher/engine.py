@@ -150,7 +150,9 @@ class _QueryProgram:
         batching = sum(it.in_transactions for it in self._info.procedures)
         self.requirements = Requirements.of(_privileges(self._info, mode))
         self.is_autonomous = self.in_transactions and batching == self._info.writes_in_transactions
-        self.may_batch = self.access == "write" and self._starts_with_only_write()
+        self.may_batch = self.in_transactions or (
+            self.access == "write" and self._starts_with_only_write()
+        )
 
     def _starts_with_only_write(self) -> bool:
         """Test for a leading procedure that may batch. No row then has an outdated element."""

@@ -95,7 +95,7 @@ class Program(Protocol):
 
     @property
     def may_batch(self) -> bool:
-        """True if it can commit batches, but can also be a later statement of a transaction."""
+        """True if it commits batches where it can. Only with :attr:`in_transactions` it must."""
         ...
 
     @property

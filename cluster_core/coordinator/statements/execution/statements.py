@@ -196,7 +196,7 @@ class Statements:
     async def _write(
         self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
     ) -> CypherResult:
-        is_batched = _is_batched(statement)
+        is_batched = statement.program.may_batch
         with advising(statement.text, is_batched=is_batched):
             if is_batched:
                 batches = Batches(self._context, left_ms(attempts.deadline), attempts.activity)
@@ -231,7 +231,7 @@ class Statements:
     ) -> CypherResult:
         keyed = self._keyed(statement, key, principal)
         try:
-            if _is_batched(statement):
+            if statement.program.may_batch:
                 ending = self._keyed(statement, f"{key}\0end", principal)
                 return await self._write_batches_once(statement, keyed, ending, attempts)
             return await self._write_or_refuse(statement, keyed, attempts)
@@ -249,7 +249,7 @@ class Statements:
         self, statement: Statement, keyed: TransactionItem, attempts: RetryLoop
     ) -> CypherResult:
         """Write. Store an error under the key, unless an earlier attempt's response is there."""
-        is_batched = _is_batched(statement)
+        is_batched = statement.program.may_batch
         try:
             return await self._write(statement, keyed, attempts)
         except (RefusedBefore, IdempotencyKeyReused):
@@ -311,7 +311,3 @@ def _require_present(freshness: Freshness, as_of: Timestamp | None) -> None:
     why = "applies only to read-only statements"
     if any(given.values()):
         raise invalid([{"where": name, "why": why} for name, is_given in given.items() if is_given])
-
-
-def _is_batched(statement: Statement) -> bool:
-    return statement.program.in_transactions or statement.program.may_batch

@@ -26,9 +26,12 @@ class _Function:
     work: Work
     access: Access
     in_transactions: bool
-    may_batch = False
     reads_files: bool = False
     requirements = Requirements()
+
+    @property
+    def may_batch(self) -> bool:
+        return self.in_transactions
 
     async def run(
         self,
