@@ -151,7 +151,7 @@ def assert_resumes(folder, old_files, migrated):
     return is_old
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @pytest.mark.parametrize("shard", range(SHARDS))
 def test_a_kill_at_any_step_is_survived(folder, migrated, tmp_path, monkeypatch, shard):
     old_files, images = files(folder), {}
@@ -177,7 +177,7 @@ def test_a_kill_at_any_step_is_survived(folder, migrated, tmp_path, monkeypatch,
     assert [is_old for is_old, _ in itertools.groupby(usable)] == [True, False]
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @pytest.mark.parametrize("shard", range(SHARDS))
 def test_a_full_disk_at_any_step_is_survived(migrated, tmp_path, monkeypatch, shard):
     messages = []

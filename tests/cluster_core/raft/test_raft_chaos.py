@@ -355,7 +355,7 @@ MUTANTS = [
     (skips_the_consistency_check, Oracle.log_matching, 3),
     (drops_the_tail_of_an_old_append, Oracle.acknowledged_is_durable, 71),
     (acknowledges_its_whole_log, Oracle.acknowledged_is_the_leader_s, 5),
-    (takes_in_a_snapshot_that_goes_back, Oracle.on_restore, 88),
+    (takes_in_a_snapshot_that_goes_back, Oracle.on_restore, 767),
     # After a crash between the two steps, the log refuses to open.
     (takes_a_snapshot_in_two_steps, RaftLog.__init__, 113),
     (appends_while_a_snapshot_is_taken_in, Oracle.the_latest_configuration_counts, 1),
