@@ -3,7 +3,7 @@
 import pytest
 
 from kotoba_client import Client
-from tests.dashboard.visit import button, eventually, expect, run
+from tests.dashboard.visit import button, eventually, expect, run, write
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -29,7 +29,7 @@ def test_a_user_signs_in_changes_the_password_and_signs_out(visitor, cluster):
     page.on("request", lambda request: urls.append(request.url))
     page.on("websocket", lambda socket: urls.append(socket.url))
     run(page, "RETURN 'kept'")
-    page.get_by_role("textbox", name="Query").fill("CREATE USER ada SET PASSWORD 'first-secret'")
+    write(page, "CREATE USER ada SET PASSWORD 'first-secret'")
     button(page, "Run").click()
     expect(page.get_by_role("heading", name="Sign in")).to_be_visible()
     assert "kept" in page.evaluate(STORED)
