@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -105,6 +106,14 @@ def patient_statements() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("cluster_core.coordinator.statements.execution.store.PATIENCE_S_MIN", 30)
         yield
+
+
+@pytest.fixture
+def interruptible() -> Iterator[None]:
+    """Let child processes receive Ctrl-C. Those of a background job (``make test &``) ignore it."""
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, before)
 
 
 @pytest.fixture

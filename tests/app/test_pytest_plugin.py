@@ -108,6 +108,7 @@ def test_each_test_of_each_worker_gets_a_new_server(start):
     assert_passes(start(LEFTOVERS, "--numprocesses=2"), 4)
 
 
+@pytest.mark.usefixtures("interruptible")
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_the_servers_end_with_pytest(start, number):
     with start(WAITING, "--capture=no") as process:

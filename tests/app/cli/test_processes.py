@@ -74,16 +74,7 @@ def test_a_port_or_folder_in_use_is_a_one_line_error(cluster: LocalCluster, tmp_
         assert ended.stderr.count("\n") == 1
 
 
-@pytest.fixture
-def heeded() -> Iterator[None]:
-    """A shell that was told to go on meanwhile (``make test &``) has what it starts ignore Ctrl-C,
-    and so what that starts."""
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)
-    yield
-    signal.signal(signal.SIGINT, before)
-
-
-@pytest.mark.usefixtures("heeded")
+@pytest.mark.usefixtures("interruptible")
 def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) -> None:
     port = free_ports(1)[0]
     command = [*SERVER, "dev", "--nodes=1", f"--port={port}", f"--data-dir={tmp_path}"]
