@@ -99,8 +99,11 @@ def _with_old_ids(table: GroupTable, nodes: list[NodeId]) -> GroupTable:
 
 
 def returns_with_its_old_replica_id(patch: pytest.MonkeyPatch) -> None:
-    """A server that returns to a group gets its previous replica id."""
+    """A server that returns to a group gets its previous replica id, which the group accepts."""
     patch.setattr(placements, "with_voters", _with_old_ids)
+    patch.setattr(placements, "observed", lambda table, now, _: observed(table, now, 0))
+    patch.setattr(replica_mover, "observed", lambda table, now, _: observed(table, now, 0))
+    patch.setattr(replica_mover, "next_change", lambda table, now, _: next_change(table, now, 0))
 
 
 def returns_without_its_votes(patch: pytest.MonkeyPatch) -> None:
@@ -109,11 +112,8 @@ def returns_without_its_votes(patch: pytest.MonkeyPatch) -> None:
     def unremembered(engine: Engine, group: GroupId) -> LocalReplicaRecord:
         return replace(read_replica_record(engine, group), removed=0)
 
-    patch.setattr(placements, "with_voters", _with_old_ids)
+    returns_with_its_old_replica_id(patch)
     patch.setattr(local_replicas, "read_replica_record", unremembered)
-    patch.setattr(placements, "observed", lambda table, now, _: observed(table, now, 0))
-    patch.setattr(replica_mover, "observed", lambda table, now, _: observed(table, now, 0))
-    patch.setattr(replica_mover, "next_change", lambda table, now, _: next_change(table, now, 0))
 
 
 def skips_joint_consensus(patch: pytest.MonkeyPatch) -> None:
@@ -191,11 +191,10 @@ MUTANTS = [
         broken=returns_with_its_old_replica_id,
         area=AREA,
         rule="a group never reuses a replica id",
-        scenario=MOVING,
-        checker="background error",
-        message="an id that left does not return",
-        first=1,
-        within=5,
+        scenario=Everywhere(leave_and_come_back, nodes=5),
+        checker="configuration chain",
+        message="came back",
+        within=1,
         quick=False,
     ),
     Mutant(
