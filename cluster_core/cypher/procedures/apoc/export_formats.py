@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -30,7 +31,7 @@ _LAYOUTS: Final = {
 _AS_JSON: Final = Kind.LIST | Kind.MAP | Kind.ELEMENT | Kind.PATH | Kind.POINT | Kind.BYTES
 
 
-class Format:
+class Format(ABC):
     """The state of one export. A graph is its nodes, :meth:`middle`, and its relationships."""
 
     name: str
@@ -40,18 +41,18 @@ class Format:
         self.counts: Counter[str] = Counter()
         """The ``nodes``, ``relationships`` and ``properties`` written."""
 
-    def begin_rows(self, columns: Sequence[str]) -> str:
-        raise NotImplementedError
+    @abstractmethod
+    def begin_rows(self, columns: Sequence[str]) -> str: ...
 
-    def row(self, values: Sequence[Datum]) -> str:
-        raise NotImplementedError
+    @abstractmethod
+    def row(self, values: Sequence[Datum]) -> str: ...
 
-    def begin_graph(self, node_keys: list[str], relationship_keys: list[str]) -> str:
-        raise NotImplementedError
+    @abstractmethod
+    def begin_graph(self, node_keys: list[str], relationship_keys: list[str]) -> str: ...
 
+    @abstractmethod
     def element(self, element: Element) -> str:
         """The ends of a relationship must be loaded."""
-        raise NotImplementedError
 
     def middle(self) -> str:
         return ""
