@@ -43,6 +43,7 @@ _DEFAULT_PATTERN: Final = "yyyy-MM-dd HH:mm:ss"
 _DATE: Final = "uuuu-MM-dd"
 _TIME: Final = "HH:mm[:ssf]"
 _OFFSET: Final = "XXXXX"
+"""Java's pattern for an ISO offset: ``Z``, ``+02:00``, or with seconds."""
 _REGION: Final = "['['R']']"
 
 
