@@ -37,6 +37,9 @@ ACCOUNTS: Final = 9
 NAMED_GRAPHS: Final = 9
 """The graph catalog of the ``gds.*`` procedures."""
 
+SHARDED_READS: Final = 9
+"""Derived data for a server's own replicas only, and the requests that read it on other servers."""
+
 SEGMENTS: Final = 8
 """A large transaction is prepared in segments, and may delete hubs in chunks."""
 

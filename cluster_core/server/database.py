@@ -38,6 +38,7 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.sharding import Sharding
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
@@ -245,6 +246,7 @@ class Database:
             self._server.wall.steady_s,
             self._server.closed,
         )
+        self.sharding = Sharding(self.router)
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
         self.queries = Queries(
             self.reads,
