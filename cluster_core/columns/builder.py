@@ -19,6 +19,7 @@ import numpy as np
 from cluster_core.columns import external_sort
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import (
+    EMPTY,
     VECTOR_ROWS,
     Array,
     Postings,
@@ -32,7 +33,9 @@ from cluster_core.columns.external_sort import Rows, Sorter, Spool
 from cluster_core.columns.generation import DIRECTORY, Generation
 from cluster_core.columns.manifest import SavedBase, SavedGeneration, SavedTable
 from cluster_core.columns.pages import PagesWriter
+from cluster_core.columns.shard import Shard
 from cluster_core.columns.table import EDGE_TOPOLOGY, HEADS, VERTEX_TOPOLOGY, Kinds
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, Timestamp
 from cluster_core.graph.model.records import (
     EDGE,
@@ -68,6 +71,7 @@ _MASKS: Final = np.array([(1 << 8 * size) - 1 for size in range(_WORD + 1)], np.
 _LABEL_WORDS_MAX: Final = 8
 """Records with longer labels are decoded singly."""
 _SLOT_BITS: Final = 10
+_WHOLE: Final = Shard(Partitions(0, 1), None)
 
 
 class _Page:
@@ -120,7 +124,9 @@ class _Page:
 class _TableWriter:
     """Writes the sorted blocks of a table."""
 
-    def __init__(self, output: Appender, kinds: Kinds, topology: tuple[Any, ...]) -> None:
+    def __init__(
+        self, output: Appender, kinds: Kinds, topology: tuple[Any, ...], shard: Shard
+    ) -> None:
         self.counts = np.zeros(len(kinds.names), np.int64)
         self.sizes = np.zeros(len(kinds.names))
         """The rows of each kind, and the bytes of their payloads."""
@@ -130,9 +136,21 @@ class _TableWriter:
         self._topology = PagesWriter(output, topology)
         self._heads = PagesWriter(output, HEADS)
         self._blocks: list[tuple[int, int, int, int]] = []
+        self._shard = shard
+        self._runs: list[tuple[int, int]] = []
+        """The first row of each run of one partition, and its home."""
+        self._foreign_bytes = 0
 
-    async def add(self, block: Rows, written: Array, *topology: Array) -> None:
-        kinds, lengths = block.fields["kind"], block.fields["length"]
+    def _add_homes(self, homes: Array, is_held: Array, lengths: Array) -> None:
+        starts = np.diff(homes, prepend=self._runs[-1][1] if self._runs else -1).nonzero()[0]
+        self._runs += zip((starts + self.end).tolist(), homes.take(starts).tolist(), strict=True)
+        self._foreign_bytes += int(lengths[~is_held.take(homes)].sum())
+
+    async def add(self, block: Rows, owners: Array, written: Array, *topology: Array) -> None:
+        """``owners`` are the ids that decide the partitions, which a whole table does not need."""
+        kinds, lengths, shard = block.fields["kind"], block.fields["length"], self._shard
+        if shard.held is not None:
+            self._add_homes(shard.homes_of(owners), shard.mask(shard.held), lengths)
         await self._topology.add(*topology)
         await self._heads.add(block.starts(), lengths, written)
         self._blocks.append((self.end, *await self._output.add(block.payloads)))
@@ -146,7 +164,9 @@ class _TableWriter:
         await self._output.flush()
         blocks = await self._output.file.save(np.array(self._blocks, np.int64).reshape(-1, 4).T)
         bounds = [0, *(self.counts.cumsum() + 1).tolist()]
-        return SavedTable(self._kinds.names, bounds, topology, heads, blocks)
+        homes = await self._output.file.save(np.array(self._runs, np.int64).reshape(-1, 2).T)
+        local_bytes = int(self.sizes.sum()) - self._foreign_bytes
+        return SavedTable(self._kinds.names, bounds, topology, heads, blocks, homes, local_bytes)
 
 
 class _Numbers:
@@ -154,14 +174,14 @@ class _Numbers:
 
     def __init__(self, ids: Array) -> None:
         self.directory = Postings().extended(ids[1:], np.arange(1, len(ids), dtype=np.int32))
-        self._ids = ids
+        self.ids = ids
         self._bits = len(ids).bit_length() + 1
         self._slots = np.zeros(1 << self._bits, np.int32)
         self._slots[hashed(self.directory.keys, self._bits)] = self.directory.items
 
     def of(self, ids: Array) -> Array:
         found: Array = self._slots.take(hashed(ids := ids.copy(), self._bits))
-        missed = (self._ids.take(found) != ids).nonzero()[0]
+        missed = (self.ids.take(found) != ids).nonzero()[0]
         found[missed] = self.directory.lookup(ids.take(missed))
         return found
 
@@ -170,6 +190,7 @@ class Builder:
     """Collects the versions that are visible at ``timestamp``, in any order. Raises CacheFailed.
 
     ``reserve`` is told the memory that the build needs, and ``rest`` is awaited between its steps.
+    The records of partitions that ``shard`` does not hold may be stripped.
     """
 
     def __init__(
@@ -179,7 +200,11 @@ class Builder:
         scratch: DataFile,
         reserve: Callable[[int], None],
         rest: Callable[[int], Awaitable[None]],
+        shard: Shard = _WHOLE,
     ) -> None:
+        self.size_bytes = 0
+        """The size of the rows so far."""
+        self._shard = shard
         self.vertex_kinds: Final = Kinds()
         self.edge_kinds: Final = Kinds()
         self._timestamp = timestamp
@@ -189,7 +214,7 @@ class Builder:
         self._scratch = Appender(scratch)
         self._vertices = Sorter(self._scratch)
         self._edges = Spool(self._scratch)
-        self._vertex_count = self._edge_count = self._size_bytes = 0
+        self._vertex_count = self._edge_count = 0
 
     # Input.
 
@@ -231,7 +256,8 @@ class Builder:
     ) -> None:
         arrivals = np.arange(self._vertex_count, self._vertex_count + len(ids))
         self._vertex_count += len(ids)
-        self._count(rows := Rows.of(ids, arrivals, timestamps, kinds, lengths, records))
+        order = self._shard.clustered(ids, arrivals)
+        self._count(rows := Rows.of(ids, order, timestamps, kinds, lengths, records))
         await self._vertices.add(rows)
 
     async def add_edges(self, rows: Rows) -> None:
@@ -241,22 +267,23 @@ class Builder:
         await self._edges.add(rows)
 
     def _count(self, rows: Rows) -> None:
-        self._size_bytes += rows.size_bytes
-        buffered = _SORT_COPIES * min(self._size_bytes, external_sort.RUN_BYTES)
+        self.size_bytes += rows.size_bytes
+        buffered = _SORT_COPIES * min(self.size_bytes, external_sort.RUN_BYTES)
         self._reserve(buffered + _VERTEX_BYTES * self._vertex_count)
 
     # Output.
 
     async def finish(self) -> Generation:
-        vertices = _TableWriter(self._output, self.vertex_kinds, VERTEX_TOPOLOGY)
+        vertices = _TableWriter(self._output, self.vertex_kinds, VERTEX_TOPOLOGY, self._shard)
         numbers = await self._write_vertices(vertices)
         directory = PagesWriter(self._output, DIRECTORY)
         for begin in range(0, self._vertex_count, VECTOR_ROWS):
             await directory.add(*(it[begin : begin + VECTOR_ROWS] for it in numbers.directory))
         sorter = await self._numbered_edges(numbers)
+        vertex_ids = None if self._shard.held is None else numbers.ids
         del numbers
-        edges = _TableWriter(self._output, self.edge_kinds, EDGE_TOPOLOGY)
-        ends, looped = await self._write_edges(edges, sorter, vertices.counts)
+        edges = _TableWriter(self._output, self.edge_kinds, EDGE_TOPOLOGY, self._shard)
+        ends, looped = await self._write_edges(edges, sorter, vertices.counts, vertex_ids)
         base = SavedBase(
             floor=self._timestamp,
             tail_rows=max(TAIL_ROWS_MIN, (vertices.end + edges.end) // TAIL_SHARE),
@@ -268,6 +295,8 @@ class Builder:
             looped=looped,
             omits_edges=edges.end - 1 < self._edge_count,
             size_bytes=self._output.file.end,
+            partitions=self._shard.partitions,
+            held=self._shard.held,
         )
         return await Generation.open(self._output.file, SavedGeneration(base))
 
@@ -277,7 +306,7 @@ class Builder:
             async for block in blocks:
                 fields = block.fields
                 ids[table.end : table.end + len(fields)] = fields["id"]
-                await table.add(block, fields["minor"], fields["id"], fields["kind"])
+                await table.add(block, fields["id"], fields["minor"], fields["id"], fields["kind"])
                 await self._rest(len(fields))
         return await compute(len(ids), partial(_Numbers, ids))
 
@@ -298,7 +327,7 @@ class Builder:
         return sorter
 
     async def _write_edges(
-        self, table: _TableWriter, sorter: Sorter, vertex_counts: Array
+        self, table: _TableWriter, sorter: Sorter, vertex_counts: Array, vertex_ids: Array | None
     ) -> tuple[Counter[tuple[bool, int, int]], set[int]]:
         """Return the counts for :attr:`SavedBase.ends`, and the kinds with a self-loop."""
         ends, looped = Counter[tuple[bool, int, int]](), set[int]()
@@ -307,7 +336,8 @@ class Builder:
             async for block in blocks:
                 ids, kinds = block.fields["id"], block.fields["kind"]
                 sources, targets = (block.fields[it].astype(np.int32) for it in ("major", "minor"))
-                await table.add(block, np.zeros(len(ids), np.int64), ids, sources, targets)
+                owners = EMPTY if vertex_ids is None else vertex_ids.take(sources)
+                await table.add(block, owners, np.zeros(len(ids), np.int64), ids, sources, targets)
                 looped.update(np.unique(kinds[sources == targets]).tolist())
                 for is_source, numbers in ((True, sources), (False, targets)):
                     pairs = pair_keys(kinds, vertex_ends.searchsorted(numbers))

@@ -53,7 +53,8 @@ async def _versions(
         numbers = np.arange(begin, min(begin + _ROWS_AT_A_TIME, end))
         numbers = numbers[table.previous.take(numbers) == 0]
         numbers = numbers[view.exist(table, numbers)]
-        async with aclosing(table.payloads(table.rows_at(numbers, view.timestamp))) as runs:
+        visible = table.rows_at(numbers, view.timestamp)
+        async with aclosing(table.stripped_payloads(visible)) as runs:
             async for rows, payloads in runs:
                 some, numbers = numbers[: len(rows)], numbers[len(rows) :]
                 yield some, rows, np.fromiter(map(len, payloads), np.int32), b"".join(payloads)
@@ -93,4 +94,4 @@ async def carry_over(
                     types = None if edge_kind is None else old.edges.kinds.names[edge_kind]
                     await Traversal.of(view, "out" if outward else "in", types, with_edges=False)
                 case (tuple(labels), str(name)):
-                    await view.index(labels, name)
+                    await view.index(labels, name, new.held)

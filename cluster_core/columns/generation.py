@@ -12,9 +12,10 @@ running statement *holds* is not evicted, except for the saved chunks of its col
 from __future__ import annotations
 
 import asyncio
+import math
 from bisect import bisect_left, bisect_right
 from collections import Counter, OrderedDict
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Sequence
 from contextlib import aclosing, suppress
 from operator import attrgetter
 from typing import Final, NamedTuple, Protocol, TypeVar, cast
@@ -28,13 +29,14 @@ from cluster_core.columns.data_file import CacheFailed, DataFile, NoRoom
 from cluster_core.columns.manifest import SavedColumn, SavedGeneration
 from cluster_core.columns.pages import Paged, Pages, Pin
 from cluster_core.columns.properties import PropertyColumn, forget_oversized
+from cluster_core.columns.shard import Homes, Shard
 from cluster_core.columns.similarity import Similarity
 from cluster_core.columns.statistics import CacheStatistics, EdgeEnds
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import ValueIndex
 from cluster_core.columns.vector_column import VectorColumn
 from cluster_core.common.time_slice import in_chunks
-from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
+from cluster_core.common.types import ID_BYTES, EntityId, Partition, Timestamp
 from cluster_core.graph.model.records import record_labels, split_edge
 
 __all__ = ["DIRECTORY", "Generation", "Sized", "Version", "WantedColumn", "WantedIndex"]
@@ -115,6 +117,9 @@ class Generation:
         self.file: Final = file
         self.saved: Final = saved
         self.floor: Final = base.floor
+        self.shard: Final = Shard(base.partitions, base.held)
+        self.held: Final = base.held
+        """The partitions whose properties it has, or None for all."""
         self.watermark = base.floor
         self.complete_ends = vertices.end, edges.end
         """The ends of the tables at the watermark. A running advance appends beyond them."""
@@ -165,7 +170,13 @@ class Generation:
         base, tables = saved.base, []
         for table in (base.vertices, base.edges):
             blocks, of_vertices = await file.load(table.blocks), table is base.vertices
-            tables.append(Table(file, table, blocks, base.tail_rows, of_vertices=of_vertices))
+            homes = None
+            if base.held is not None:
+                is_held, end = Shard(base.partitions, base.held).mask(base.held), table.bounds[-1]
+                homes = Homes(is_held, await file.load(table.homes), end, end + base.tail_rows)
+            tables.append(
+                Table(file, table, blocks, base.tail_rows, homes, of_vertices=of_vertices)
+            )
         generation = cls(file, saved, *tables)
         await generation._load_tail()
         return generation
@@ -208,6 +219,19 @@ class Generation:
         return self.saved.base.omits_edges
 
     # Size.
+
+    @property
+    def property_bytes(self) -> int:
+        """The stored size of the base rows that have their properties."""
+        return self.saved.base.vertices.local_bytes + self.saved.base.edges.local_bytes
+
+    @property
+    def whole_bytes(self) -> float:
+        """The size that the base would have if it held all partitions, by extrapolation."""
+        base = self.saved.base
+        if not base.held:
+            return base.size_bytes if base.held is None else math.inf
+        return base.size_bytes + self.property_bytes * (base.partitions.count / len(base.held) - 1)
 
     @property
     def tail_rows(self) -> int:
@@ -338,14 +362,16 @@ class Generation:
                 self.wanted.insert(0, column)
 
     def decoded_properties(self, *, of_vertices: bool) -> dict[int, tuple[str, ...]]:
-        """Return the properties that are saved for at least half of each kind's chunks."""
+        """Return the properties that are saved for at least half of each kind's local chunks."""
         table, found = self.vertices if of_vertices else self.edges, dict[int, tuple[str, ...]]()
         columns = self.saved.columns.items()
         saved = {name: it.chunks for (side, name), it in columns if side == of_vertices}
         for kind in (np.diff(table.bounds) >= DECODED_ROWS_MIN).nonzero()[0].tolist():
-            chunks = set(table.heads.chunks_between(*table.bounds[kind : kind + 2]).tolist())
+            ranges = self.ranges(table, [table.base_range(kind)], self.held)
+            chunks = {it for span in ranges for it in table.heads.chunks_between(*span).tolist()}
+            least = max(len(chunks), 1)
             found[kind] = tuple(
-                name for name, it in saved.items() if 2 * len(it.keys() & chunks) >= len(chunks)
+                name for name, it in saved.items() if 2 * len(it.keys() & chunks) >= least
             )
         return found
 
@@ -451,6 +477,29 @@ class Generation:
             self._recent[kind, outward] = self.edges.end, postings
         return postings
 
+    # Partitions.
+
+    def homes_of(self, table: Table, numbers: Array) -> Array:
+        """Return the relative partition of each entity."""
+        if table.homes is not None:
+            return table.homes.of(numbers)
+        vertices = numbers if table is self.vertices else self.source.take(numbers)
+        return self.shard.homes_of(self.vertices.id.take(vertices))
+
+    def ranges(
+        self,
+        table: Table,
+        ranges: Iterable[tuple[int, int]],
+        partitions: Collection[Partition] | None,
+    ) -> Iterable[tuple[int, int]]:
+        """Narrow ranges of base rows to some partitions. Only a sharded generation can do so."""
+        if table.homes is None or partitions is None:
+            return ranges
+        homes, wanted = table.homes, self.shard.mask(partitions)
+        return [
+            it for begin, end in ranges if begin < end for it in homes.ranges(begin, end, wanted)
+        ]
+
     # The directory.
 
     @property
@@ -499,15 +548,19 @@ class Generation:
                 self._new_vertices[entity] = row
         elif number:
             self.vertices.append(number, entity, timestamp, 0, b"")
+        else:
+            return
+        if (homes := self.vertices.homes) is not None:
+            homes.tail[self.vertices.end - 1] = entity % self.shard.partitions.count
 
     def change_edge(self, version: Version) -> None:
         """An edge whose end is missing, as after a recovery until it is repaired, is left out."""
         entity, timestamp, record, is_deletion = version
         label, ends, properties = split_edge(record)
-        source = self._vertex(int.from_bytes(ends[:ID_BYTES]))
+        source = self._vertex(source_id := int.from_bytes(ends[:ID_BYTES]))
         target = self._vertex(int.from_bytes(ends[ID_BYTES:]))
         kind = self.edges.kinds.code_of((label,))
-        number = self._edge(entity, kind, source, target)
+        number, row = self._edge(entity, kind, source, target), self.edges.end
         if is_deletion:
             if number:
                 self.edges.append(number, entity, timestamp, 0, b"")
@@ -523,3 +576,5 @@ class Generation:
                 self.looped.add(kind)
         else:
             self.saved.base.omits_edges = True
+        if (homes := self.edges.homes) is not None and row < self.edges.end:
+            homes.tail[row] = source_id % self.shard.partitions.count

@@ -40,8 +40,8 @@ async def key_lists(
     """Return a code for each row, which is 0 for row 0, and the keys that each code stands for."""
     column = view.generation.derived_now((table, _KeyColumn), partial(_KeyColumn, table.capacity))
     if len(missing := rows[(column.codes.take(rows) == 0) & (rows != 0)]):
-        async with aclosing(view.properties(table, np.unique(missing))) as runs:
-            async for some, decoded in runs:
-                column.codes[some] = list(map(column.code_of, map(tuple, decoded)))
+        async with aclosing(view.values(table, np.unique(missing), None)) as runs:
+            async for some, keys in runs:
+                column.codes[some] = list(map(column.code_of, map(tuple, keys)))
                 column.size_bytes += column.codes.itemsize * len(some)
     return column.codes.take(rows).astype(np.int64), column.lists

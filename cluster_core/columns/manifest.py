@@ -10,11 +10,12 @@ from typing import Final
 import msgspec
 
 from cluster_core.columns.data_file import Extent, SavedArray
+from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Partition, Timestamp
 
 __all__ = ["FORMAT", "Manifest", "SavedBase", "SavedColumn", "SavedGeneration", "SavedTable"]
 
-FORMAT: Final = 2
+FORMAT: Final = 3
 """Raise it when the layout of the manifest or of any extent changes. Other formats are deleted."""
 
 Chunks = dict[int, Extent]
@@ -27,6 +28,10 @@ class SavedTable(msgspec.Struct):
     heads: Chunks
     blocks: list[SavedArray]
     """The first row of each block of payloads, and the three fields of its extent."""
+    homes: list[SavedArray]
+    """In a sharded table, the first row of each run of one partition, and that partition."""
+    local_bytes: int
+    """The size of the payloads that are not foreign."""
     tail: list[list[SavedArray]] = []
     """Consecutive runs of the tail's rows."""
 
@@ -56,6 +61,9 @@ class SavedBase(msgspec.Struct):
     looped: set[int]
     omits_edges: bool
     size_bytes: int
+    partitions: Partitions
+    held: frozenset[Partition] | None
+    """The partitions whose rows have their properties. None stands for all."""
 
 
 class SavedGeneration(msgspec.Struct):

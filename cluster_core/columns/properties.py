@@ -13,7 +13,8 @@ A short list of numbers, booleans or dictionary strings has the tag ``LIST`` plu
 which take 64 bits each in the same block as the texts. An empty list has ``LIST + NULL``.
 
 A chunk whose rows are all decoded is *saved* in the data file, after the dictionary entries that it
-uses. From then on it can be evicted and read back, also after a restart, without decoding.
+uses. From then on it can be evicted and read back, also after a restart, without decoding. One
+with foreign rows is never saved: it stays in memory until the whole column is evicted.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ __all__ = [
     "UNCACHED",
     "UNDECODED",
     "PropertyColumn",
+    "brief",
     "forget_oversized",
     "list_sizes",
     "text_lengths",
@@ -82,6 +84,8 @@ _STRING_BYTES: Final = 100
 _OBJECT_BYTES: Final = 200
 DICTIONARY_SHARE: Final = 4
 """The strings and objects of a column may take the budget divided by this."""
+_FOREIGN_SHARE: Final = 4
+"""A column keeps foreign texts and lists until its unsaved rows take the budget divided by this."""
 OVERSHOOT_BYTES: Final = 4 << 20
 """A dictionary is closed only between runs of rows, and so may exceed its share a little."""
 _LENGTH_BITS: Final = 12
@@ -99,6 +103,17 @@ def text_lengths(data: Array) -> Array:
 def list_sizes(data: Array) -> Array:
     """Return the number of items of each list, given the data of lists. That of a null gives 0."""
     return text_lengths(data) // _ITEM_BYTES
+
+
+def brief(value: Value) -> Value:
+    """Return empty bytes for a value that is too large for a column. Both are ``UNCACHED``."""
+    if type(value) is list:
+        is_large = len(value) > LIST_ITEMS_MAX or any(brief(it) is not it for it in value)
+    else:
+        is_large = type(value) is bytes or (
+            type(value) is str and len(value) > STRING_CHARACTERS_MAX
+        )
+    return b"" if is_large else value
 
 
 def forget_oversized(saved: SavedGeneration, bytes_max: int) -> None:
@@ -161,7 +176,7 @@ class PropertyColumn:
         rest: Array = (tags == UNDECODED).nonzero()[0] + rows.start
         return rest
 
-    def fill(self, rows: Array, values: Sequence[Value]) -> None:
+    def fill(self, rows: Array, values: Sequence[Value], *, are_foreign: bool = False) -> None:
         """Store the ``values`` of ``rows``. Rows that are decoded already stay as they are."""
         tags = np.frombuffer(bytearray(map(_TAGS.get, map(type, values), repeat(OBJECT))), np.uint8)
         for at in (tags == OBJECT).nonzero()[0].tolist():
@@ -177,6 +192,8 @@ class PropertyColumn:
             tags[[at for at in texts.tolist() if values[at] not in self.codes]] = TEXT
         lists = (tags == LIST).nonzero()[0]
         tags[lists] = list(map(self._list_tag, map(values.__getitem__, lists.tolist())))
+        if are_foreign and self._unsaved_bytes * _FOREIGN_SHARE > self._file.budget.bytes_max:
+            tags[(tags == TEXT) | ((tags > LIST + NULL) & (tags < LIST_TAGS.stop))] = UNCACHED
         tags[~self.undecoded(rows)] = UNDECODED
         all_tags, all_data = self.pages.arrays
         for tag in set(tags.tolist()) - {UNDECODED}:

@@ -28,6 +28,7 @@ from cluster_core.columns.arrays import Array, cuts, gather
 from cluster_core.columns.data_file import TRANSFER_BYTES, DataFile, Extent
 from cluster_core.columns.manifest import SavedTable
 from cluster_core.columns.pages import Paged, Pages
+from cluster_core.columns.shard import Homes
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 
 __all__ = [
@@ -129,6 +130,7 @@ class Table:
         saved: SavedTable,
         blocks: list[Array],
         tail_rows: int,
+        homes: Homes | None,
         *,
         of_vertices: bool,
     ) -> None:
@@ -139,6 +141,8 @@ class Table:
         self.base_end: Final = saved.bounds[-1]
         self.end = self.base_end
         self.capacity: Final = self.base_end + tail_rows
+        self.homes: Final = homes
+        """None unless the generation is sharded."""
         dtypes = VERTEX_TOPOLOGY if of_vertices else EDGE_TOPOLOGY
         self.topology: Final = Pages(file, dtypes, self.base_end, self.capacity, saved.topology)
         self.heads: Final = Pages(file, HEADS, self.base_end, self.capacity, saved.heads)
@@ -248,6 +252,13 @@ class Table:
             return 1, self.base_end
         return (self.bounds[kind], self.bounds[kind + 1]) if kind + 1 < len(self.bounds) else (1, 1)
 
+    def has_foreign(self, rows: Array) -> bool:
+        return self.homes is not None and bool(self.homes.are_foreign(rows).any())
+
+    def local(self, rows: Array) -> Array:
+        """Return those of ``rows`` that are not foreign."""
+        return rows if self.homes is None else rows[~self.homes.are_foreign(rows)]
+
     def base_ranges(self, wanted: Array) -> Iterator[tuple[int, int]]:
         """Yield the maximal ranges of base rows whose kinds the mask ``wanted`` selects."""
         begin = end = 0
@@ -265,8 +276,15 @@ class Table:
 
     # Payloads: the records of vertices, or the encoded properties of edges.
 
-    async def payloads(self, rows: Array) -> AsyncGenerator[tuple[Array, list[bytes]], None]:
-        """Yield ``rows`` in short runs, with their payloads. Ascending rows are read fastest."""
+    def payloads(self, rows: Array) -> AsyncGenerator[tuple[Array, list[bytes]], None]:
+        """Yield local rows in short runs, with their payloads. Ascending rows are read fastest."""
+        assert self.homes is None or not self.has_foreign(rows)
+        return self.stripped_payloads(rows)
+
+    async def stripped_payloads(
+        self, rows: Array
+    ) -> AsyncGenerator[tuple[Array, list[bytes]], None]:
+        """Like :meth:`payloads` for any rows. Those of foreign rows lack the properties."""
         await self.heads.fetch(rows)
         starts, lengths = self._start.take(rows), self.length.take(rows)
         blocks = self._blocks_of(rows)
@@ -278,7 +296,9 @@ class Table:
             yield rows[cut], self._cut(found, rows[cut], blocks[cut], starts[cut], lengths[cut])
 
     def resident_payload(self, row: int) -> bytes | None:
-        """Return the payload of a row, unless it would have to be read from the file."""
+        """Return the payload of a local row, unless it would have to be read from the file."""
+        if self.homes is not None and self.has_foreign(np.array([row])):
+            return None
         if row >= self.base_end:
             return self._tail_payloads[row - self.base_end]
         rows = np.array([row])
@@ -307,8 +327,8 @@ class Table:
     # The saved tail.
 
     def _tail_arrays(self) -> list[Array]:
-        lengths = self.heads.arrays[1]
-        return [lengths, self._kind, self.begin, self.first, self.previous, *self.topology.arrays]
+        arrays = [self.heads.arrays[1], self._kind, self.begin, self.first, self.previous]
+        return [*arrays, *self.topology.arrays, *([self.homes.tail] if self.homes else [])]
 
     async def save_tail(self, end: int) -> None:
         """Write the unsaved rows below ``end``. Raises NoRoom."""

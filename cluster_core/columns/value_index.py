@@ -10,6 +10,7 @@ or by a hash if they have none, which also finds a superset.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -55,13 +56,20 @@ class IndexPart(NamedTuple):
 class ValueIndex:
     """An index over ``column``, with which it is evicted because it holds its dictionary codes."""
 
-    def __init__(self, column: PropertyColumn, base: IndexPart, end: int) -> None:
+    def __init__(self, column: PropertyColumn, base: IndexPart, end: int, pending: Array) -> None:
         self.column = column
         self.base = base
         self._base_bytes = base.size_bytes
         self.tail = IndexPart()
         self.end = end
-        """The rows below this one are indexed."""
+        """The rows below this one are indexed, or pending."""
+        self.pending = pending
+        """The foreign rows that no view has entered yet, ascending. Only one that sees them can."""
+        self.entering = asyncio.Lock()
+        """Held while pending rows are entered."""
+
+    def replace_base(self, base: IndexPart) -> None:
+        self.base, self._base_bytes = base, base.size_bytes
 
     def last_row(self, value: object) -> int:
         """Return the last row that is listed under the key of a number or a string, or 0."""
@@ -79,4 +87,4 @@ class ValueIndex:
 
     @property
     def size_bytes(self) -> int:
-        return self._base_bytes + self.tail.size_bytes
+        return self._base_bytes + self.tail.size_bytes + self.pending.nbytes

@@ -11,11 +11,12 @@ from collections.abc import (
     Hashable,
     Iterable,
     Iterator,
+    Mapping,
     Sequence,
 )
 from contextlib import aclosing
 from functools import partial
-from typing import Final, NamedTuple, TypeVar, cast
+from typing import Any, Final, NamedTuple, TypeVar, cast
 
 import numpy as np
 
@@ -32,19 +33,21 @@ from cluster_core.columns.arrays import (
 from cluster_core.columns.data_file import CacheFailed, NoRoom
 from cluster_core.columns.generation import Generation, Sized, WantedColumn, WantedIndex
 from cluster_core.columns.pages import Pages, Pin
-from cluster_core.columns.properties import STRING, TEXT, UNDECODED, PropertyColumn
+from cluster_core.columns.properties import STRING, TEXT, UNCACHED, UNDECODED, PropertyColumn
 from cluster_core.columns.read_log import ReadLog, ReadRecorder
+from cluster_core.columns.shard import Gatherer, Traffic
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import IndexPart, ValueIndex
-from cluster_core.common.types import Timestamp
+from cluster_core.common.types import Partition, Timestamp
 from cluster_core.graph.model.blocks import decode_all_properties
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.model.records import all_properties, decode_records
 from cluster_core.graph.model.values import Value
 
-__all__ = ["Gathered", "GraphView"]
+__all__ = ["Gathered", "GraphView", "values_in"]
 
 S = TypeVar("S", bound=Sized)
+_Values = AsyncGenerator[tuple[Array, list[Any]], None]
 
 _DECODING_WORK: Final = 3
 _BYTES_PER_WORK: Final = 128
@@ -53,6 +56,10 @@ _DECODED_ROW_BYTES: Final = 9
 _INDEXED_ROW_BYTES: Final = 64
 """The memory for a row while a value index is built."""
 _INDEXED_AT_A_TIME: Final = 8_192
+_GATHERED_ROWS_MAX: Final = 16_384
+"""The rows of one gather, across its requests. Fewer are asked for once responses are cut short."""
+_PENDING_ROWS_MAX: Final = 1_000
+"""A short statement gathers no more rows than this to complete a value index."""
 _GROWTH: Final = 8
 LIGHT_GROWTH: Final = 8
 """Batches of large records grow by this factor while the statement reads only their columns."""
@@ -75,7 +82,13 @@ class GraphView:
     ``names`` are the properties that the statement reads. A record is decoded once for them all.
     Call :meth:`hold_vertices` first. Every method may raise CacheFailed. A Cypher operator that
     reads more than the topology must then have a way to the store: see :meth:`tolerate`.
+
+    The properties of foreign rows come from ``gatherer``, which reads at the view's timestamp. A
+    caller may therefore pass only foreign rows that the view sees.
     """
+
+    gathered: Traffic | None = None
+    """The responses to its gathers, if it has a gatherer."""
 
     def __init__(
         self,
@@ -84,6 +97,7 @@ class GraphView:
         names: Iterable[str],
         spend: Spend,
         log: ReadLog | None,
+        gatherer: Gatherer | None = None,
     ) -> None:
         assert generation.floor <= timestamp <= generation.watermark
         self.generation: Final = generation
@@ -104,16 +118,19 @@ class GraphView:
         self._indexes: dict[Hashable, ValueIndex | None] = {}
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
+        self._gatherer = gatherer
+        if gatherer is not None:
+            self.gathered = gatherer.traffic
         generation.readers.add(self)
 
     def close(self) -> None:
-        """Release the generation. Only :attr:`scanned` can be read afterwards.
+        """Release the generation. Only :attr:`scanned` and :attr:`gathered` remain.
 
         A finished statement is a reference cycle, which may not be collected for a long time.
         """
         self.generation.readers.discard(self)
         self.generation.file.budget.settle()
-        self.__dict__ = {"scanned": self.scanned}
+        self.__dict__ = {"scanned": self.scanned, "gathered": self.gathered}
 
     def limit_batches(self, rows: int) -> None:
         self._batch_rows_max = min(self._batch_rows_max, max(rows, 1))
@@ -199,14 +216,33 @@ class GraphView:
             return True
         return wanted.take(table.kind.take(self.rows(table, numbers)))
 
-    def scan(self, table: Table, labels: Sequence[str], sizes: Iterator[int]) -> Iterator[Array]:
+    def within(self, table: Table, numbers: Array, partitions: Collection[Partition]) -> Array:
+        """Return a mask of the entities in ``partitions``. An edge is in that of its source."""
+        generation = self.generation
+        is_inside = generation.shard.mask(partitions).take(generation.homes_of(table, numbers))
+        mask: Array = is_inside & (numbers != 0)
+        return mask
+
+    def scan(
+        self,
+        table: Table,
+        labels: Sequence[str],
+        sizes: Iterator[int],
+        partitions: Collection[Partition] | None = None,
+    ) -> Iterator[Array]:
         """Yield the numbers of the entities that have all ``labels``, in non-empty batches."""
         wanted = self.kinds_with(table, labels)
         is_exact = not any(wanted[kind] for kind in table.left)
         newcomers = self._newcomers(table, wanted)
-        for begin, end in table.base_ranges(wanted):
+        ranges: Iterable[tuple[int, int]] = table.base_ranges(wanted)
+        if partitions is not None:
+            newcomers = newcomers[self.within(table, newcomers, partitions)]
+            ranges = self.generation.ranges(table, ranges, partitions)
+        for begin, end in ranges:
             while begin < end:
                 numbers = np.arange(begin, begin := min(begin + next(sizes), end))
+                if partitions is not None and table.homes is None:
+                    numbers = numbers[self.within(table, numbers, partitions)]
                 self.scanned += len(numbers)
                 if len(numbers := numbers if is_exact else self._of_kinds(table, numbers, wanted)):
                     yield numbers
@@ -249,7 +285,7 @@ class GraphView:
             missing = np.unique(rows[tags == UNDECODED])
             await self._decode(table, missing, name)
             wanted = WantedColumn(table, table.kind.item(int(missing[0])), name, self._names)
-            self.generation.count_decoded(wanted, missing)
+            self.generation.count_decoded(wanted, table.local(missing))
             await column.pages.fetch(rows)
             tags = column.tags.take(rows)
         return Gathered(column, tags, rows)
@@ -266,15 +302,14 @@ class GraphView:
         return found
 
     async def decode_kind(self, table: Table, kind: int, name: str) -> None:
-        """Decode a property for the base rows of a kind, while the disk has room for it."""
+        """Decode a property for the local base rows of a kind, while the disk has room for it."""
         pages = (await self._column(table, name)).pages
         begin, end = table.base_range(kind)
         for chunk in pages.chunks_between(begin, end).tolist():
             if chunk not in pages.extents and not self.generation.file.is_full:
                 rows = pages.rows_of(chunk)
-                await self._decode(
-                    table, np.arange(max(rows.start, begin), min(rows.stop, end)), name
-                )
+                some = table.local(np.arange(max(rows.start, begin), min(rows.stop, end)))
+                await self._decode(table, some, name)
 
     async def _column(self, table: Table, name: str) -> PropertyColumn:
         if (column := self._columns.get((table, name))) is None:
@@ -288,8 +323,17 @@ class GraphView:
         A chunk that is half decoded is completed, since no statement reads a deleted row.
         """
         column = self._columns[table, name]
+        if table.homes is not None:
+            is_foreign = table.homes.are_foreign(rows)
+            foreign, rows = rows[is_foreign & column.undecoded(rows)], rows[~is_foreign]
+            async with aclosing(self._fetched(table, foreign, name, is_brief=True)) as runs:
+                async for some, values in runs:
+                    self.generation.file.budget.make_room(_DECODED_ROW_BYTES * len(some))
+                    column.fill(some, values, are_foreign=True)
         filled = await self._fill(table, rows[column.undecoded(rows)], [name])
         for chunk in column.pages.chunks_of(rows).tolist():
+            if table.homes is not None and table.has_foreign(np.r_[column.pages.rows_of(chunk)]):
+                continue
             if len(rest := column.rest_of(chunk)):
                 filled |= await self._fill(table, rest, filled)
             for other in filled:
@@ -308,17 +352,75 @@ class GraphView:
                 await self.spend(len(some))
         return filled
 
-    def decoded(
-        self, table: Table, rows: Array
-    ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
-        """Like :meth:`properties`, for a caller that keeps the values in its batches."""
+    def decoded(self, table: Table, rows: Array, name: str | None) -> _Values:
+        """Like :meth:`values`, for a caller that keeps the values in its batches."""
         self.limit_batches(self.generation.batch_rows)
-        return self.properties(table, rows)
+        return self.values(table, rows, name)
+
+    async def values(self, table: Table, rows: Array, name: str | None) -> _Values:
+        """Yield ``rows`` in short runs, with a property of each, or with None its list of keys."""
+        if not table.has_foreign(rows):
+            async with aclosing(self.properties(table, rows)) as local:
+                async for some, decoded in local:
+                    yield some, values_in(decoded, name)
+            return
+        assert table.homes is not None
+        foreign, done = table.homes.are_foreign(rows).nonzero()[0], 0
+        async with aclosing(self._fetched(table, rows.take(foreign), name)) as runs:
+            async for some, values in runs:
+                places, foreign = foreign[: len(some)], foreign[len(some) :]
+                end = int(foreign[0]) if len(foreign) else len(rows)
+                merged = self._merged(table, rows[done:end], places - done, values, name)
+                async with aclosing(merged):
+                    async for run in merged:
+                        yield run
+                done = end
+
+    async def _merged(
+        self, table: Table, rows: Array, foreign: Array, fetched: list[Any], name: str | None
+    ) -> _Values:
+        """Yield ``rows`` with their values, given those at the places ``foreign``."""
+        values, done = np.empty(len(rows), object), 0
+        values[foreign] = np.fromiter(fetched, object, len(fetched))
+        local = np.delete(np.arange(len(rows)), foreign)
+        async with aclosing(self.values(table, rows.take(local), name)) as runs:
+            async for some, decoded in runs:
+                places, local = local[: len(some)], local[len(some) :]
+                values[places] = np.fromiter(decoded, object, len(decoded))
+                run = slice(done, done := int(places[-1]) + 1)
+                yield rows[run], values[run].tolist()
+                values[run] = None
+        if done < len(rows):
+            yield rows[done:], values[done:].tolist()
+
+    async def _fetched(
+        self, table: Table, rows: Array, name: str | None, *, is_brief: bool = False
+    ) -> _Values:
+        """Yield foreign rows in runs, with gathered values. A run asks for each row once."""
+        size, first = _GATHERED_ROWS_MAX, self.generation.shard.partitions.first
+        while len(rows):
+            assert self._gatherer is not None
+            known: dict[int, Any] = dict.fromkeys(wanted := rows[:size].tolist())
+            distinct = np.fromiter(known, np.int64)
+            await table.topology.fetch(distinct)
+            ids, homes = table.id.take(distinct), self.generation.homes_of(table, distinct)
+            values = await self._gatherer.fetch(
+                ids, homes + first, name, of_vertices=table is self.vertices, is_brief=is_brief
+            )
+            known = dict(zip(known, values, strict=False))
+            if len(values) < len(distinct):
+                del wanted[wanted.index(int(distinct[len(values)])) :]
+                size = len(wanted)
+            else:
+                size = min(size + size // 4 + 1, _GATHERED_ROWS_MAX)
+            yield rows[: len(wanted)], list(map(known.__getitem__, wanted))
+            rows = rows[len(wanted) :]
+            await self.spend(len(wanted))
 
     async def properties(
         self, table: Table, rows: Array
     ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
-        """Yield ``rows`` in short runs, with all their properties."""
+        """Yield local rows in short runs, with all their properties."""
         decode = all_properties if table is self.vertices else decode_all_properties
         async with aclosing(table.payloads(rows)) as runs:
             async for some, payloads in runs:
@@ -327,9 +429,11 @@ class GraphView:
                 await self.spend(_DECODING_WORK * len(some) + size // _BYTES_PER_WORK)
 
     async def records(self, numbers: Array, bytes_max: int) -> list[Vertex] | None:
-        """Decode vertices. Return None if they are larger than that, or if one does not exist."""
+        """Decode vertices. Return None if they exceed that size, or one is foreign or absent."""
         self.limit_batches(self.generation.batch_rows)
         table, rows = self.vertices, self.rows(self.vertices, numbers)
+        if table.homes is not None and table.has_foreign(rows):
+            return None
         await table.heads.fetch(rows)
         if table.length.take(rows).sum() > bytes_max or not self.exist(table, numbers).all():
             return None
@@ -341,11 +445,17 @@ class GraphView:
     # Value indexes.
 
     def probe_index(self, labels: tuple[str, ...], name: str) -> bool:
-        """Return True if a value index is built, and otherwise count a miss."""
-        return self.generation.built(WantedIndex(labels, name, self._names)) is not None
+        """Return True if a value index is built and nearly complete. A missing one is counted."""
+        index = self.generation.built(WantedIndex(labels, name, self._names))
+        return isinstance(index, ValueIndex) and len(index.pending) <= _PENDING_ROWS_MAX
 
-    async def index(self, labels: tuple[str, ...], name: str) -> ValueIndex:
-        """Return an index of the vertices with ``labels`` by a property, building it if needed."""
+    async def index(
+        self, labels: tuple[str, ...], name: str, partitions: Collection[Partition] | None = None
+    ) -> ValueIndex:
+        """Return an index of the vertices with ``labels`` by a property, building it if needed.
+
+        With ``partitions``, it may or may not list the vertices of others.
+        """
         table = self.vertices
         self.held.add((table, name))  # evicting the column would evict the index
         index = await self.hold((labels, name), partial(self._build, labels, name))
@@ -356,34 +466,73 @@ class GraphView:
             if not len(rows):  # most writes are to other labels
                 index.end = end
                 break
-            entries = await self._entries(rows, name)
+            entries = await self._entries(local := table.local(rows), name)
             if index.end == begin:  # or another statement has extended it meanwhile
-                index.tail, index.end = index.tail.extended(rows, *entries), end
+                index.tail, index.end = index.tail.extended(local, *entries), end
+                if len(local) < len(rows):
+                    index.pending = np.append(index.pending, np.setdiff1d(rows, local))
+        if index.pending.size and len(self._pending(index, partitions)):
+            async with index.entering:
+                await self._enter(index, self._pending(index, partitions), name)
         return index
 
-    async def usable_index(self, labels: tuple[str, ...], name: str) -> ValueIndex | None:
+    def _pending(self, index: ValueIndex, partitions: Collection[Partition] | None) -> Array:
+        """Return the pending rows that this view sees, in ``partitions``."""
+        rows = index.pending
+        if partitions is not None:
+            if (self.generation.held or frozenset()).issuperset(partitions):
+                return EMPTY
+            rows = rows[self.within(self.vertices, rows, partitions)]
+        seen: Array = rows[self._visible(rows)[1]]
+        return seen
+
+    async def _enter(self, index: ValueIndex, rows: Array, name: str) -> None:
+        """Gather pending rows, and add them to the index in memory."""
+        self.generation.file.budget.make_room(_INDEXED_ROW_BYTES * len(rows))
+        entries = rows, *await self._entries(rows, name)
+        cut = int(rows.searchsorted(self.vertices.base_end))
+        if cut:
+            extend = partial(index.base.extended, *(it[:cut] for it in entries))
+            index.replace_base(await compute(len(index.pending), extend))
+        index.tail = index.tail.extended(*(it[cut:] for it in entries))
+        index.pending = np.delete(index.pending, index.pending.searchsorted(rows))
+
+    async def usable_index(
+        self, labels: tuple[str, ...], name: str, partitions: Collection[Partition] | None = None
+    ) -> ValueIndex | None:
         """Like :meth:`index`, but None after a tolerated failure. The answer never changes."""
-        if (key := (labels, name)) not in self._indexes:
+        key = labels, name, None if partitions is None else frozenset(partitions)
+        if key not in self._indexes:
             try:
-                self._indexes[key] = await self.index(labels, name)
+                self._indexes[key] = await self.index(labels, name, partitions)
             except CacheFailed as error:
                 self.tolerate(error)
                 self._indexes[key] = None
         return self._indexes[key]
 
     async def _build(self, labels: tuple[str, ...], name: str) -> ValueIndex:
-        table, column = self.vertices, await self._column(self.vertices, name)
+        generation, table = self.generation, self.vertices
+        column = await self._column(table, name)
+
+        def rows_in(partitions: Collection[Partition] | None, row_bytes: int) -> Array:
+            ranges = table.base_ranges(self.kinds_with(table, labels))
+            spans = list(generation.ranges(table, ranges, partitions))
+            generation.file.budget.make_room(row_bytes * sum(end - begin for begin, end in spans))
+            return np.concatenate([EMPTY, *(np.arange(*it) for it in spans)])
 
         async def make() -> list[Array]:
-            ranges = list(table.base_ranges(self.kinds_with(table, labels)))
-            count = sum(end - begin for begin, end in ranges)
-            self.generation.file.budget.make_room(_INDEXED_ROW_BYTES * count)
-            rows = np.concatenate([EMPTY, *(np.arange(*it) for it in ranges)])
-            entries = await self._entries(rows, name)
-            return (await compute(count, partial(IndexPart().extended, rows, *entries))).arrays()
+            entries = await self._entries(
+                rows := rows_in(generation.held, _INDEXED_ROW_BYTES), name
+            )
+            return (
+                await compute(len(rows), partial(IndexPart().extended, rows, *entries))
+            ).arrays()
 
-        arrays = await self.generation.arrays(repr((labels, name)), make, column.save_dictionary)
-        return ValueIndex(column, IndexPart.of(arrays), table.base_end)
+        arrays = await generation.arrays(repr((labels, name)), make, column.save_dictionary)
+        pending = EMPTY
+        if generation.held is not None:
+            pending = rows_in(set(generation.shard.partitions) - generation.held, EMPTY.itemsize)
+        return ValueIndex(column, IndexPart.of(arrays), table.base_end, pending)
 
     async def _entries(self, rows: Array, name: str) -> tuple[Array, Array]:
         """Return the tags and the data of ascending rows. A text appears as a string."""
@@ -399,6 +548,13 @@ class GraphView:
                 texts = await self.texts(column, rows.take(chosen), data.take(chosen))
                 tags[chosen], data[chosen] = STRING, list(map(column.key_of, texts))
             await self.spend(len(chosen) + len(some) // 100)
+        if column.is_closed and (homes := self.vertices.homes) is not None:
+            unkept = rows[(tags == UNCACHED) & homes.are_foreign(rows)]  # texts, perhaps
+            async with aclosing(self._fetched(self.vertices, unkept, name, is_brief=True)) as runs:
+                async for some, values in runs:
+                    chosen = rows.searchsorted(some[[type(it) is str for it in values]])
+                    tags[chosen] = STRING
+                    data[chosen] = [column.key_of(it) for it in values if type(it) is str]
         return tags, data
 
     def lookup(
@@ -424,13 +580,21 @@ class GraphView:
 
     def current(self, rows: Array) -> tuple[Array, Array]:
         """Return the vertex of each row, and whether the row is the version that this view sees."""
-        table = self.vertices
         self.scanned += len(rows)
+        return self._visible(rows)
+
+    def _visible(self, rows: Array) -> tuple[Array, Array]:
+        table = self.vertices
         if table.end == table.base_end:
             return rows, np.ones(len(rows), np.bool_)
         numbers = table.numbers_of(rows)
         is_old_enough = table.begin.take(rows) <= self.timestamp
         return numbers, (table.rows_at(numbers, self.timestamp) == rows) & is_old_enough
+
+
+def values_in(decoded: Iterable[Mapping[str, Value]], name: str | None) -> list[Any]:
+    """Return one property of each entity, or with None the list of its keys."""
+    return list(map(list, decoded)) if name is None else [it.get(name) for it in decoded]
 
 
 def _pin(pages: Pages, begin: int, end: int) -> Awaitable[Pin]:

@@ -55,6 +55,16 @@ class ColumnCacheMetrics:
     read_bytes: int = 0
     lacks_disk: bool = False
     """The latest cause of :attr:`is_too_large` was the disk."""
+    property_bytes: int = 0
+    """The stored size of the entities whose properties the caches have."""
+    sharded: int = 0
+    """The number of databases whose cache has the properties of only some partitions."""
+    gathered_rows: int = 0
+    gathered_bytes: int = 0
+    """The rows and the bytes that this server has sent in response to gathers."""
+    fragment_rows: int = 0
+    fragment_bytes: int = 0
+    """The same for fragments."""
 
 
 @dataclass(slots=True)

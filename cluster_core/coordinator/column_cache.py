@@ -1,7 +1,8 @@
 """Column cache lifecycle: builds generations, advances them, and keeps them within their budget.
 
-The cache holds the whole graph, including partitions that this server does not replicate. It is
-filled by pulling (``coordinator/read/version_source.py``), under these rules:
+The cache holds the whole graph, including partitions that this server does not replicate. If that
+exceeds its budget, it keeps only their topology (``sharding.py``). It is filled by pulling
+(``coordinator/read/version_source.py``), under these rules:
 
 1. A generation serves a timestamp only once every partition has been read up to it, after waiting
    for its log and its intents. A partition whose log has not grown since it was found quiet needs
@@ -20,6 +21,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing, closing, suppress
 from copy import copy
@@ -38,6 +40,7 @@ from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
 from cluster_core.columns.generation import Generation, Version, WantedIndex
 from cluster_core.columns.pool import CachePool
 from cluster_core.columns.saved import SavedGenerations
+from cluster_core.columns.shard import Shard
 from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
@@ -47,6 +50,7 @@ from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import NodeId, Partition, Timestamp
+from cluster_core.coordinator.gathers import GatherClient, GatherServer
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.version_source import (
@@ -55,6 +59,7 @@ from cluster_core.coordinator.read.version_source import (
     VersionPage,
     VersionSource,
 )
+from cluster_core.coordinator.sharding import Sharding
 from cluster_core.errors import HistoryCollected, KotobaError, OutcomeUnknown
 from cluster_core.graph.model.records import VERTEX, record_kind, split_edge
 from cluster_core.query.cached_scans import CachedGather
@@ -90,6 +95,10 @@ FOLLOWER_S_MAX: Final = 1.0
 """The timeout of an advance that reads remote followers, which may lag far behind."""
 LEADERS_ONLY_S: Final = 30.0
 """After such an advance has failed, remote partitions are read from their leaders for this long."""
+RESHARD_S: Final = 5.0
+"""A generation is rebuilt for other partitions once these have not changed for this long."""
+GATHER_PATIENCE_S: Final = 0.2
+"""A peer's gather waits this long for the cache, and is then answered from the store."""
 REST_SHARE: Final = 0.5
 REST_S_MAX: Final = 0.005
 REST_TURNS: Final = 24
@@ -147,7 +156,10 @@ class ColumnCache:
         memory: MemoryBudget,
         disk_reserve_bytes: int,
         pool: CachePool,
+        sharding: Sharding,
     ) -> None:
+        self.sharding: Final = sharding
+        self.gathers: Final = GatherServer(source, self._for_gather, metrics)
         self._source = source
         self._queries = queries
         self._router = router
@@ -174,6 +186,12 @@ class ColumnCache:
         self._saved_at = 0.0
         self._refreshed_at = 0.0
         self._is_closed = False
+        self._wanted: tuple[frozenset[Partition] | None, float] = None, 0.0
+        """The partitions that the cache should hold, and since when."""
+
+    @property
+    def metrics(self) -> ColumnCacheMetrics:
+        return self._metrics
 
     @property
     def is_enabled(self) -> bool:
@@ -207,6 +225,7 @@ class ColumnCache:
         await self._sweep()
         await self._files.folder.close()
         self._budget.others.clear()
+        self._count(self.latest, -1)
         self._budget.build_bytes, self._budget.current, self._current = 0, None, None
         self._budget.trim()
         self._budget.pool.remove(self._budget)
@@ -222,6 +241,19 @@ class ColumnCache:
             self._start_deriving(generation)
         if (current := self._current) is not None and current.is_full:
             self.build(current.point)  # only a cache that is read is worth compacting
+        return generation
+
+    def gatherer(self, point: ReadPoint) -> GatherClient:
+        """Return the source of foreign properties for one view at ``point``."""
+        return GatherClient(self._router, self.sharding, point, self._source.timeout_ms)
+
+    async def _for_gather(self, point: ReadPoint) -> Generation | None:
+        if point.skip_intents or point.applied.keys() != set(self._router.partitions):
+            return None
+        self._note_read()
+        generation = await self._reach(point, GATHER_PATIENCE_S)
+        if (current := self._current) is not None and current.is_full:
+            self.build(current.point)
         return generation
 
     def peek(self, point: ReadPoint) -> Generation | None:
@@ -319,9 +351,17 @@ class ColumnCache:
         if self._deriving is not None:
             self._deriving.cancel()
             self._deriving = None
+        self._count(self.latest, -1)
         self._current = current
+        self._count(self.latest, 1)
         self._budget.current = self.latest
         self._budget.trim()
+
+    def _count(self, generation: Generation | None, sign: int) -> None:
+        """Add a generation to the gauges, which all databases share, or subtract it."""
+        if generation is not None:
+            self._metrics.property_bytes += sign * generation.property_bytes
+            self._metrics.sharded += sign * (generation.held is not None)
 
     def _discard(self) -> None:
         self._files.condemn()
@@ -384,7 +424,9 @@ class ColumnCache:
 
         async def read(server: NodeId, partitions: list[Partition]) -> None:
             nonlocal size
-            pages = self._source.pages(server, partitions, point, generation.watermark, states)
+            pages = self._source.pages(
+                server, partitions, point, generation.watermark, states, generation.held
+            )
             async with aclosing(pages):
                 async for page in pages:
                     for version in _versions_of(page):
@@ -478,9 +520,19 @@ class ColumnCache:
             if await current.generation.file.is_removed() and self._valid() is current:
                 log.warning("the file of the column cache was deleted; it is written again")
                 self.build(current.point)
+        with suppress(KotobaError):
+            if self._is_resharding_due(current.generation, now):
+                self.build(await self._now())
         has_grown = current.generation.file.end != current.saved_end
         if is_due or (has_grown and now >= self._saved_at + SAVE_DERIVED_S):
             await self._save(current)
+
+    def _is_resharding_due(self, generation: Generation, now: float) -> bool:
+        """Replicas move one at a time, so wait until the wanted partitions stop changing."""
+        if (held := self.sharding.held()) != self._wanted[0]:
+            self._wanted = held, now
+        is_free = self._building is None and now >= self._paused_until
+        return is_free and held != generation.held and now >= self._wanted[1] + RESHARD_S
 
     async def _sweep(self) -> None:
         """Delete the files if rule 3 demands it, or if the store needs the disk space."""
@@ -515,7 +567,8 @@ class ColumnCache:
     def build(self, point: ReadPoint) -> asyncio.Task[None] | None:
         """Return the running build, starting one unless the last has just failed.
 
-        It compacts the current generation. Without one it opens the saved one, or reads the store.
+        It compacts the current generation. Without one it opens the saved one. It reads the store
+        if that fails, or if other partitions are to be held.
         """
         now = asyncio.get_running_loop().time()
         is_allowed = self.is_enabled and not self._is_closed and now >= self._paused_until
@@ -532,6 +585,7 @@ class ColumnCache:
             self._files.adopt_draft()
             self._budget.build_bytes = 0
             self._replace(current)
+            self._weigh(current.generation.whole_bytes)
             self._metrics.builds += 1
             self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
             log.debug("built the column cache in %.2f s", loop.time() - self._build_began)
@@ -557,7 +611,12 @@ class ColumnCache:
             return await self._reopened(point) or await self._built(point)
         if current.generation.omits_edges:  # only the store knows if they have been repaired
             return await self._built(point)
+        if current.generation.held != self.sharding.held():
+            return await self._built(point)
         return await self._compacted(current)
+
+    def _weigh(self, whole_bytes: float) -> None:
+        self.sharding.weigh("columns", whole_bytes, self._budget.bytes_max)
 
     async def _reopened(self, point: ReadPoint) -> _Current | None:
         """Apply rule 4. Return None if there are no files, or if they cannot be brought forward."""
@@ -567,6 +626,8 @@ class ColumnCache:
             return None
         generation, saved = found
         self._budget.others.add(generation)
+        if generation.held is not None:  # it was too large before the restart
+            self._weigh(math.inf)
         cursor.states = {partition: PartitionState(turn) for partition, turn in saved.turns.items()}
         if not _continues(point, saved.watermark, saved.applied):
             point = await self._now()
@@ -583,20 +644,27 @@ class ColumnCache:
         self._files.condemn()
         return None
 
-    async def _builder(self, timestamp: Timestamp) -> Builder:
+    async def _builder(self, timestamp: Timestamp, held: frozenset[Partition] | None) -> Builder:
         file, scratch = await self._files.create(timestamp, self._budget)
-        return Builder(timestamp, file, scratch, self._budget.resize_build, _resting())
+        shard = Shard(self._router.partitions, held)
+        return Builder(timestamp, file, scratch, self._budget.resize_build, _resting(), shard)
 
     async def _built(self, point: ReadPoint) -> _Current:
+        """Read the store. A whole build that outgrows the budget may start again sharded."""
         cursor, owner = ChangeCursor(self._router, self._epoch), self._files.owner()
-        builder = await self._builder(point.timestamp)
+        builder = await self._builder(point.timestamp, held := self.sharding.held())
         began = asyncio.get_running_loop().time()
         for server, partitions in self._source.by_server(sorted(point.applied), point).items():
             async with aclosing(
-                self._source.pages(server, partitions, point, None, cursor.states)
+                self._source.pages(server, partitions, point, None, cursor.states, held)
             ) as pages:
                 async for page in pages:
                     await builder.add(*_visible(page, point.timestamp))
+                    if held is None and builder.size_bytes > self._budget.bytes_max:
+                        self._weigh(builder.size_bytes)
+                        if self.sharding.held() is not None:
+                            del builder
+                            return await self._built(point)
                     if len(page.finished) < len(partitions):
                         began = await _rest(began)
                         share = (len(cursor.states) + 1) / len(point.applied)
@@ -606,7 +674,7 @@ class ColumnCache:
     async def _compacted(self, current: _Current) -> _Current:
         old, cursor, point = current.generation, copy(current.cursor), current.point
         with closing(GraphView(old, old.watermark, (), _resting(), None)) as view:
-            builder = await self._builder(view.timestamp)
+            builder = await self._builder(view.timestamp, old.held)
             await compaction.merge(view, builder)
         new = await builder.finish()
         del builder
@@ -628,7 +696,7 @@ class ColumnCache:
                     GraphView(generation, generation.watermark, names, _resting(), None)
                 ) as view:
                     if isinstance(wanted, WantedIndex):
-                        await view.index(wanted.labels, wanted.key)
+                        await view.index(wanted.labels, wanted.key, generation.held)
                     else:
                         await view.decode_kind(wanted.table, wanted.kind, wanted.key)
         self._budget.trim()

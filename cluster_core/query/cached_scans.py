@@ -120,6 +120,8 @@ class CachedGather(ScatterGather):
         patience_s = min(PATIENCE_S, left_ms(self._deadline) / 2_000)
         if (generation := await self._cache.at(self.point, patience_s)) is None:
             raise _Unsuitable
+        if names and generation.held is not None:
+            raise _Unsuitable  # the store filters where the properties are
         view = GraphView(generation, self.point.timestamp, names, TimeSlice(_SLICE_US).spend, None)
         result: ScanResult | CountResult
         with closing(view):
@@ -326,7 +328,7 @@ class _ColumnScan:
     async def _cids(self, numbers: Array) -> list[Value]:
         """Return the CIDs of vertices. A vertex's first row has a record, even if it is deleted."""
         cids, vertices = list[Value](), self._view.vertices
-        async with aclosing(vertices.payloads(numbers)) as runs:
+        async with aclosing(vertices.stripped_payloads(numbers)) as runs:
             async for some, records in runs:
                 cids += map(cid_text, map(record_entity, vertices.ids(some), records))
                 await self._view.spend(_CID_US * len(some))

@@ -34,6 +34,7 @@ from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed
 from cluster_core.coordinator.named_graphs import NamedGraphs
 from cluster_core.coordinator.read.follower_reads import FollowerReads
+from cluster_core.coordinator.read.gather_protocol import GATHER
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
@@ -248,6 +249,7 @@ class Database:
         )
         self.sharding = Sharding(self.router)
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
+        self.router.rpc.serve(GATHER, lambda _, it: self.statements.columns.gathers.serve(it))
         self.queries = Queries(
             self.reads,
             self.follower_reads,
@@ -367,6 +369,7 @@ class Database:
                 self._server.memory,
                 self.engine.reserve_bytes,
                 self._server.budgets.column_caches,
+                self.sharding,
             ),
             self._server.activity,
             CsvFiles(self.config.imports, self._server.http_get, export_subfolder),

@@ -11,13 +11,14 @@ from itertools import pairwise
 from typing import Final
 
 import msgspec
+import numpy as np
 import pytest
 
 from cluster_core.catalog.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.budget import CacheBudget
 from cluster_core.common.deadlines import within
-from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, partition_of
+from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import KotobaError, Refused
@@ -70,6 +71,7 @@ async def live(world: World) -> None:
         await _use_the_graph(node, vertices)
         await _administer(node)
         await node.ask(_read_versions)
+        await node.ask(partial(_gather, vertices=vertices))
         await node.ask(_commit_large_transactions)
         await node.ask(_use_a_named_graph)
         await _roll_back_updates(node, vertices)
@@ -185,6 +187,16 @@ async def _read_versions(cluster: KotobaCluster) -> None:
         for since in None, point.timestamp - 1:
             async for _ in node.default._versions.pages(server, partitions, point, since, {}):
                 pass
+
+
+async def _gather(cluster: KotobaCluster, *, vertices: list[Digest]) -> None:
+    """Read a property by id, as a sharded column cache does."""
+    database = cluster.node.default
+    point = (await database.reads.snapshot(within(5))).point
+    ids = np.frombuffer(b"".join(map(id_of, vertices)), ">u8")
+    partitions = np.array(database.partitions.of_each(vertices))
+    gatherer = database.statements.columns.gatherer(point)
+    await gatherer.fetch(ids, partitions, "n", of_vertices=True, is_brief=True)
 
 
 async def _back_up(world: World) -> None:

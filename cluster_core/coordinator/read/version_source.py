@@ -23,6 +23,7 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import (
     FIRST_PARTITION_GROUP,
     ID_BYTES,
+    EntityId,
     GroupId,
     NodeId,
     Partition,
@@ -32,6 +33,7 @@ from cluster_core.common.types import (
 )
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
+from cluster_core.graph.model.records import stripped
 from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
@@ -45,6 +47,7 @@ PAGE_BYTES: Final = 256 << 10
 LARGE_GRAPH_VERSIONS: Final = 20_000
 """For a graph with fewer versions, the cache is built in a tenth of a second."""
 _PAIRS_PER_SLICE: Final = 2_000
+_RECORDS_PER_RUN: Final = 256
 _CHANGE_PAIRS: Final = 8
 """Looking up the record of a change takes as long as scanning this many pairs."""
 
@@ -122,6 +125,8 @@ class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
     after: bytes
     turn: int
     timeout_ms: Milliseconds
+    held: frozenset[Partition] | None = None
+    """The records of all other partitions are stripped of their properties."""
 
     def __post_init__(self) -> None:
         if not self.partitions or not self.point.applied.keys() >= set(self.partitions):
@@ -146,7 +151,7 @@ class VersionSource:
     def __init__(self, router: Router, reads: Reads, timeout_ms: int) -> None:
         self._router = router
         self._reads = reads
-        self._timeout_ms = timeout_ms
+        self.timeout_ms: Final = timeout_ms
         router.rpc.serve(_PAGE, self._serve)
 
     def has_large_graph(self) -> bool:
@@ -194,24 +199,47 @@ class VersionSource:
         point: ReadPoint,
         since: Timestamp | None,
         states: dict[Partition, PartitionState],
+        held: frozenset[Partition] | None = None,
     ) -> AsyncGenerator[VersionPage, None]:
         """Yield the snapshot at ``point``, or with ``since`` the later versions up to it.
 
         Finished partitions are entered in ``states``. Raises a KotobaError, also if ``server`` runs
-        a release that does not know the request.
+        a release that does not know the request. Partitions outside ``held`` come stripped.
         """
         page = VersionPage()
         while partitions:
             request = _PageRequest(
-                point, since, partitions, page.after, page.turn, self._timeout_ms
+                point, since, partitions, page.after, page.turn, self.timeout_ms, held
             )
             if server == self._reads.node_id:
                 page = await self._page(request)
             else:
-                page = await self._router.rpc.call(server, _PAGE, request, in_ms(self._timeout_ms))
+                page = await self._router.rpc.call(server, _PAGE, request, in_ms(self.timeout_ms))
             states.update(zip(partitions, page.finished, strict=False))
             partitions = partitions[len(page.finished) :]
             yield page
+
+    async def records(
+        self, point: ReadPoint, partitions: list[Partition], ids: list[EntityId]
+    ) -> AsyncGenerator[list[bytes], None]:
+        """Yield the records at ``point`` of existing entities in local partitions, in runs."""
+        reads, time_slice, distinct = self._reads, TimeSlice(_PAIRS_PER_SLICE), set(partitions)
+        replicas = reads.require_histories(distinct, point.timestamp)
+        for partition in reads.unsettled(distinct, point):
+            await self._settle(partition, point)
+        records, size = list[bytes](), 0
+        for done, (partition, entity) in enumerate(zip(partitions, ids, strict=True), 1):
+            key = keys.entity(group_of(partition), entity)
+            records.append((mvcc.read_at(reads.engine, key, point.timestamp) or (0, b""))[1])
+            size += max(len(records[-1]), PAGE_BYTES // _RECORDS_PER_RUN)
+            if size >= PAGE_BYTES or done == len(ids):
+                if replicas != reads.require_histories(distinct, point.timestamp):
+                    raise NoLeader("a replica was replaced while it was read")
+                if not all(records):
+                    raise NoLeader(f"{reads.node_id} lacks an entity that a peer has")
+                yield records
+                await time_slice.spend(_PAIRS_PER_SLICE * size // PAGE_BYTES)
+                records, size = [], 0
 
     async def _serve(self, peer: NodeId, request: _PageRequest) -> VersionPage:
         return await self._page(request)
@@ -235,6 +263,7 @@ class VersionSource:
             group = group_of(partition)
             state = self._state(group, point.timestamp)
             turn = request.turn if after else state.turn
+            is_foreign = request.held is not None and partition not in request.held
             if since is None:
                 batches = self._snapshot(group, point.timestamp, after)
             else:
@@ -243,8 +272,8 @@ class VersionSource:
                 if are_deletions:
                     page.deletions += range(len(page.keys), len(page.keys) + len(found))
                 page.keys += found
-                page.records += records
-                size += sum(map(len, records))
+                page.records += (sent := list(map(stripped, records)) if is_foreign else records)
+                size += sum(map(len, sent))
                 await time_slice.spend(read)
                 if len(page.keys) >= PAGE_VERSIONS or 2 * size >= PAGE_BYTES:
                     break

@@ -36,6 +36,7 @@ from cluster_core.graph.model.blocks import (
     decode_block,
     decode_properties,
     digest_of,
+    encode_label,
     encode_properties,
     first_edge_block,
     first_node_block,
@@ -72,6 +73,7 @@ __all__ = [
     "record_properties",
     "record_version",
     "split_edge",
+    "stripped",
     "vertex_form",
 ]
 
@@ -111,6 +113,7 @@ _EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
 _EDGE_LABEL: Final = _EDGE_PARTS.size
 
 _LABELS_BYTES_MAX: Final = (1 << 16) - 1
+_NO_PROPERTIES: Final = b"\xfe"
 _SHORT_LIST_MAX: Final = 0x98
 """Largest first byte of a CBOR list with fewer than 256 items. Configured limits may allow more."""
 
@@ -419,6 +422,28 @@ def split_edge(record: bytes) -> tuple[str, bytes, bytes]:
     end = _EDGE_LABEL + record[_EDGE_LABEL - 2] * 256 + record[_EDGE_LABEL - 1]
     ends = record[_SOURCE_ID] + record[_TARGET_ID]
     return _decoded_labels(record[_EDGE_LABEL:end])[0], ends, record[end:]
+
+
+def stripped(record: bytes) -> bytes:
+    """Return a record with only the labels, and a vertex's digest or an edge's ends.
+
+    It has the form of a first version, with a byte that is no CBOR value for its properties. A
+    tombstone, and a record of unexpected shape, stay as they are.
+    """
+    if not record:
+        return record
+    if (form := record[0]) < _WHOLE:
+        at = _REST[form]
+        return record[: at + 2 + record[at] * 256 + record[at + 1]] + _NO_PROPERTIES
+    if form & KIND_MASK == VERTEX:
+        labels = rest[0] if (rest := _later_rest(record)) else b""
+        head = _FORMS[VERTEX] + record[_ENTITY][ID_BYTES:] + bytes(NONCE_BYTES)
+    else:
+        labels = encode_label(record_labels(record)[0])
+        head = b"".join((_FORMS[EDGE], bytes(NONCE_BYTES), *edge_ends(record)))
+    if not 0 < len(labels) <= _LABELS_BYTES_MAX:
+        return record
+    return head + LABELS_LENGTH.pack(len(labels)) + labels + _NO_PROPERTIES
 
 
 def decode_record(

@@ -146,6 +146,8 @@ async def _changes_edges(
         return True
     if selection.weight is None:
         return False
+    if table.has_foreign(rows):  # only the version that the view sees can be gathered
+        return True
     column, before, _ = await view.gather(table, previous, selection.weight)
     data = column.data.take(previous)
     _, after, _ = await view.gather(table, rows, selection.weight)

@@ -73,18 +73,21 @@ class VectorSimilarity(BatchEvaluator):
     async def _scores(
         self, run: ExecutionContext, entities: Entities, name: str, query: Array
     ) -> Numbers | None:
-        """Return None if a value is invalid, or if the cache has failed."""
+        """Return None if a value is invalid or foreign, or if the cache has failed."""
         table, view = entities.table, entities.view
+        if table.has_foreign(entities.rows()):
+            return None
 
         async def decode(rows: Array) -> list[Value]:
-            values: list[Value] = []
-            async with aclosing(view.properties(table, rows)) as runs:
+            """A slab may include foreign rows. They stay null, and are never scored."""
+            values: dict[int, Value] = {}
+            async with aclosing(view.values(table, table.local(rows), name)) as runs:
                 async for some, decoded in runs:
-                    values += [properties.get(name) for properties in decoded]
+                    values.update(zip(some.tolist(), decoded, strict=True))
                     await run.spend(
                         len(some) * (_CONVERSION_WORK + len(query) // _CONVERTED_PER_WORK)
                     )
-            return values
+            return list(map(values.get, rows.tolist()))
 
         async def spend(floats: int) -> None:
             await run.spend(_STEP_WORK + floats // _FLOATS_PER_WORK + floats // len(query) // 50)

@@ -205,10 +205,10 @@ class PropertyRead(Operation):
                 found = lists.values()
                 await run.spend(len(chosen) // 2)
             elif is_list or tag == properties.UNCACHED:
-                runs = subject.view.decoded(subject.table, part.rows)
+                runs = subject.view.decoded(subject.table, part.rows, self.name)
                 async with aclosing(runs):
-                    async for _, decoded in runs:
-                        found += (some := [it[self.name] for it in decoded])
+                    async for _, some in runs:
+                        found += some
                         run.take(passing=sum(map(weight, some)))
                         run.require_short(len(rows), passing)
             elif tag == properties.TEXT:

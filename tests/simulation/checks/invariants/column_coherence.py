@@ -20,7 +20,13 @@ from cluster_core.columns.table import Table
 from cluster_core.columns.traversal import Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp, group_of
-from cluster_core.graph.model.records import VERTEX, record_kind, record_labels, split_edge
+from cluster_core.graph.model.records import (
+    VERTEX,
+    record_kind,
+    record_labels,
+    split_edge,
+    stripped,
+)
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 from tests.simulation.harness.world import World
@@ -107,7 +113,9 @@ class ColumnCoherence:
             del sample.turns[view.group]
             cached = list(_cached(sample)) if cached is None else cached
             here = [it for it in cached if self._world.partitions.group_of(it[0]) == view.group]
-            stored = set(_stored(view, sample.timestamp))
+            held = sample.generation.held
+            is_foreign = held is not None and view.group not in map(group_of, held)
+            stored = set(_stored(view, sample.timestamp, is_foreign))
             assert len(here) == len(stored) and set(here) == stored, (  # noqa: PT018
                 f"group {view.group} at {sample.timestamp}: the column cache of {sample.node} "
                 f"lacks {stored - set(here)}, and the store of {view.node} {set(here) - stored}"
@@ -125,13 +133,12 @@ def _is_comparable(view: ReplicaView, sample: _Sample) -> bool:
     )
 
 
-def _stored(view: ReplicaView, timestamp: Timestamp) -> Iterator[_Fact]:
+def _stored(view: ReplicaView, timestamp: Timestamp, is_foreign: bool) -> Iterator[_Fact]:
     for table in (keys.ENTITY, keys.OUT, keys.IN):
         prefix = keys.table_prefix(view.group, table)
-        for key, written, record in mvcc.scan_at(
-            view.engine, prefix, keys.after(prefix), timestamp
-        ):
+        for key, written, whole in mvcc.scan_at(view.engine, prefix, keys.after(prefix), timestamp):
             first = key[len(prefix) :][:ID_BYTES]
+            record = stripped(whole) if is_foreign and table == keys.ENTITY else whole
             if table != keys.ENTITY:
                 yield first, table, *keys.split_adjacency(key)
             elif record_kind(record) == VERTEX:
@@ -168,7 +175,7 @@ def _cached(sample: _Sample) -> Iterator[_Fact]:
 
 def _payloads(table: Table, rows: Array) -> list[bytes]:
     async def read() -> list[bytes]:
-        return [payload async for _, some in table.payloads(rows) for payload in some]
+        return [payload async for _, some in table.stripped_payloads(rows) for payload in some]
 
     return _at_once(read())
 

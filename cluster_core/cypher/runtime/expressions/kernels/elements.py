@@ -92,7 +92,7 @@ async def _cid(run: ExecutionContext, vector: Vector) -> Vector | None:
     run.take(passing=_CID_BYTES * len(numbers))
     view.scanned += len(present)
     ids, cids = iter(table.ids(present)), list[str | None]([None] * (len(numbers) - len(present)))
-    async with aclosing(table.payloads(view.rows(table, present))) as runs:
+    async with aclosing(table.stripped_payloads(view.rows(table, present))) as runs:
         async for _, records in runs:
             cids += map(cid_text, map(record_entity, islice(ids, len(records)), records))
             await run.spend(2 * len(records) + sum(map(len, records)) // _BYTES_PER_WORK)

@@ -1,0 +1,102 @@
+"""Shard: the partitions whose properties a generation has, and the way to those of the others.
+
+A *sharded* generation has the topology of the whole graph. Its rows of other partitions are
+*foreign*: their records are stripped of properties, which a view *gathers* from other servers. An
+edge belongs to the partition of its source. Base rows are clustered by partition within their kind,
+the held partitions first, so that most chunks are either local or foreign.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from typing import Final, Protocol
+
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import NodeId, Partition
+from cluster_core.graph.model.values import Value
+
+__all__ = ["Gatherer", "Homes", "Shard", "Traffic"]
+
+
+@dataclass(slots=True)
+class Traffic:
+    """The responses of other servers to one view."""
+
+    servers: set[NodeId] = field(default_factory=set)
+    rows: int = 0
+    size_bytes: int = 0
+
+
+class Gatherer(Protocol):
+    """Reads the properties of foreign entities at one snapshot."""
+
+    @property
+    def traffic(self) -> Traffic: ...
+
+    async def fetch(
+        self, ids: Array, partitions: Array, name: str | None, *, of_vertices: bool, is_brief: bool
+    ) -> list[Value]:
+        """Return a property, or with None the names of all, for a non-empty prefix of ``ids``.
+
+        The entities must exist. With ``is_brief``, a value that no column would keep comes as empty
+        bytes. Raises CacheFailed if no server answers.
+        """
+
+
+class Shard:
+    """``held`` is None for a whole generation. A *home* is a partition's relative number."""
+
+    def __init__(self, partitions: Partitions, held: frozenset[Partition] | None) -> None:
+        self.partitions: Final = partitions
+        self.held: Final = held
+
+    def homes_of(self, vertex_ids: Array) -> Array:
+        return (vertex_ids % np.uint64(self.partitions.count)).astype(np.int32)
+
+    def mask(self, partitions: Collection[Partition]) -> Array:
+        """Return, by home, whether it is one of ``partitions``."""
+        return np.array([it in partitions for it in self.partitions], np.bool_)
+
+    def clustered(self, vertex_ids: Array, arrivals: Array) -> Array:
+        """Return sort keys of 31 bits: by partition, and roughly by arrival within it."""
+        if self.held is None:
+            return arrivals
+        count = self.partitions.count
+        places = ~self.mask(self.held) * count + np.arange(count)
+        ranks = places.argsort().argsort().take(self.homes_of(vertex_ids))
+        keys: Array = ranks * ((1 << 31) // count) + arrivals // count
+        return keys
+
+
+class Homes:
+    """The home of each row of a sharded table. For the base, it is run-length encoded."""
+
+    def __init__(self, is_held: Array, runs: list[Array], base_end: int, capacity: int) -> None:
+        self.tail: Final[Array] = np.zeros(capacity, np.int32)
+        """By row, for those of the tail."""
+        self._is_held = is_held
+        self._starts, self._homes = runs
+        self._base_end = base_end
+
+    def of(self, rows: Array) -> Array:
+        """The result for row 0 has no meaning."""
+        if not len(self._starts):
+            return self.tail.take(rows)
+        in_base = self._homes.take(self._starts.searchsorted(rows, "right") - 1)
+        return np.where(rows < self._base_end, in_base, self.tail.take(rows))
+
+    def are_foreign(self, rows: Array) -> Array:
+        mask: Array = ~self._is_held.take(self.of(rows)) & (rows != 0)
+        return mask
+
+    def ranges(self, begin: int, end: int, wanted: Array) -> Iterator[tuple[int, int]]:
+        """Yield the maximal parts of a range of base rows whose homes ``wanted`` selects."""
+        first, last = self._starts.searchsorted([begin, end - 1], "right") - 1
+        bounds = np.append(self._starts[first : last + 1].clip(min=begin), end)
+        is_wanted = wanted.take(self._homes[first : last + 1])
+        edges = bounds[np.diff(is_wanted, prepend=False, append=False)].tolist()
+        return zip(edges[::2], edges[1::2], strict=True)

@@ -1,0 +1,46 @@
+"""Messages of a gather (``coordinator/gathers.py``). A server registers them without numpy."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.deadlines import Milliseconds
+from cluster_core.common.types import ID_BYTES, Partition
+from cluster_core.replication.methods import Method
+from cluster_core.scan.host import ReadPoint
+from cluster_core.storage import keys
+
+__all__ = ["GATHER", "GatherRequest", "GatherResponse"]
+
+
+class GatherRequest(msgspec.Struct, array_like=True, frozen=True):
+    """Asks for a property of entities that exist at ``point``, or with None for their keys."""
+
+    point: ReadPoint
+    of_vertices: bool
+    ids: bytes
+    """The ids, joined."""
+    partitions: list[Partition]
+    """The partition of each entity."""
+    name: str | None
+    is_brief: bool
+    """Values that no column keeps are replaced by empty bytes."""
+    timeout_ms: Milliseconds
+
+    def __post_init__(self) -> None:
+        if len(self.ids) != ID_BYTES * len(self.partitions):
+            raise ValueError("each id needs a partition")
+        if not self.point.applied.keys() >= set(self.partitions):
+            raise ValueError("the partitions are not those of the snapshot")
+        if not 0 <= self.point.timestamp < keys.TIMESTAMP_MAX:
+            raise ValueError("the timestamp is out of range")
+
+
+class GatherResponse(msgspec.Struct, array_like=True, frozen=True):
+    runs: list[bytes]
+    """Encoded lists of values. Together they cover a non-empty prefix of the entities."""
+
+
+GATHER: Final = Method("gather", GatherRequest, GatherResponse, cancellable=True, read_only=True)
