@@ -641,7 +641,18 @@ class FakeDatabase:
             cache_bytes=7_000,
             memory=self.memory.metrics(),
             columns=ColumnCacheMetrics(
-                size_bytes=9_000, hits=40, misses=3, builds=2, reopenings=1, read_bytes=70_000
+                size_bytes=9_000,
+                hits=40,
+                misses=3,
+                builds=2,
+                reopenings=1,
+                read_bytes=70_000,
+                property_bytes=5_000,
+                sharded=1,
+                gathered_rows=11,
+                gathered_bytes=120,
+                fragment_rows=13,
+                fragment_bytes=140,
             ),
         )
 

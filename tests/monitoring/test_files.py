@@ -74,6 +74,12 @@ async def test_the_column_cache_metrics_are_exported_and_documented(metrics: str
         "reopenings_total": 1,
         "read_bytes_total": 70_000,
         "too_small": 0,
+        "property_bytes": 5_000,
+        "sharded_databases": 1,
+        "gathered_rows_total": 11,
+        "gathered_bytes_total": 120,
+        "fragment_rows_total": 13,
+        "fragment_bytes_total": 140,
     }
     assert {name: float(value) for name, value in values.items()} == expected
     assert set(re.findall(r"`kotoba_column_cache_(\w+)`", PAGE.read_text())) == set(values)

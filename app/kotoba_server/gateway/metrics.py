@@ -383,6 +383,23 @@ def _column_cache_metrics(cache: ColumnCacheMetrics) -> Iterator[Metric]:
         "1 if a lack of memory or disk space for the column cache slows statements; else 0.",
         cache.is_too_large,
     )
+    yield _gauge(
+        "kotoba_column_cache_property_bytes",
+        "Stored size of the entities whose properties are in the column cache.",
+        cache.property_bytes,
+    )
+    yield _gauge(
+        "kotoba_column_cache_sharded_databases",
+        "Databases whose column cache has the properties of this server's replicas only.",
+        cache.sharded,
+    )
+    for name, text, value in (
+        ("gathered_rows", "Property values sent in response to gathers.", cache.gathered_rows),
+        ("gathered_bytes", "Sent in response to gathers.", cache.gathered_bytes),
+        ("fragment_rows", "Rows sent as the results of fragments.", cache.fragment_rows),
+        ("fragment_bytes", "Sent as the results of fragments.", cache.fragment_bytes),
+    ):
+        yield _counter(f"kotoba_column_cache_{name}", text, value)
 
 
 def _search_metrics(search: SearchMetrics) -> Iterator[Metric]:
