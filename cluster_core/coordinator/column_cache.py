@@ -188,6 +188,9 @@ class ColumnCache:
         self._is_closed = False
         self._wanted: tuple[frozenset[Partition] | None, float] = None, 0.0
         """The partitions that the cache should hold, and since when."""
+        self._measured_bytes = 0.0
+        self._skew = 1.0
+        """The factor by which extrapolation underestimates the whole base."""
 
     @property
     def metrics(self) -> ColumnCacheMetrics:
@@ -585,7 +588,9 @@ class ColumnCache:
             self._files.adopt_draft()
             self._budget.build_bytes = 0
             self._replace(current)
-            self._weigh(current.generation.whole_bytes)
+            self._weigh(
+                current.generation.whole_bytes, is_estimate=current.generation.held is not None
+            )
             self._metrics.builds += 1
             self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
             log.debug("built the column cache in %.2f s", loop.time() - self._build_began)
@@ -615,7 +620,17 @@ class ColumnCache:
             return await self._built(point)
         return await self._compacted(current)
 
-    def _weigh(self, whole_bytes: float) -> None:
+    def _weigh(self, whole_bytes: float, *, is_estimate: bool) -> None:
+        """Report the size of the whole base. Estimates are calibrated by the last measurement.
+
+        Otherwise a server whose partitions are smaller than the others would take the graph for
+        small, and try to build it whole again and again.
+        """
+        if not is_estimate:
+            self._measured_bytes, self._skew = whole_bytes, 1.0
+        elif self._measured_bytes:
+            self._measured_bytes, self._skew = 0, max(self._measured_bytes / (whole_bytes or 1), 1)
+        whole_bytes *= self._skew
         self.sharding.weigh("columns", whole_bytes, self._budget.bytes_max)
 
     async def _reopened(self, point: ReadPoint) -> _Current | None:
@@ -627,7 +642,7 @@ class ColumnCache:
         generation, saved = found
         self._budget.others.add(generation)
         if generation.held is not None:  # it was too large before the restart
-            self._weigh(math.inf)
+            self._weigh(math.inf, is_estimate=True)
         cursor.states = {partition: PartitionState(turn) for partition, turn in saved.turns.items()}
         if not _continues(point, saved.watermark, saved.applied):
             point = await self._now()
@@ -661,7 +676,7 @@ class ColumnCache:
                 async for page in pages:
                     await builder.add(*_visible(page, point.timestamp))
                     if held is None and builder.size_bytes > self._budget.bytes_max:
-                        self._weigh(builder.size_bytes)
+                        self._weigh(builder.size_bytes, is_estimate=False)
                         if self.sharding.held() is not None:
                             del builder
                             return await self._built(point)

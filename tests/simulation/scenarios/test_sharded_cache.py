@@ -269,3 +269,18 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
         assert (cache_of(node).latest.held, metrics_of(node).sharded) == (None, 0)
 
     play_cached(scenario, 0, nodes=3, config=config_with(16_000))
+
+
+def test_a_server_with_small_partitions_does_not_take_the_graph_for_small(monkeypatch):
+    monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 1_000)
+    monkeypatch.setattr(column_cache, "RESHARD_S", 0)
+
+    async def scenario(world):
+        await populate(world)
+        for node in world.nodes:
+            assert await run(node, "MATCH (x) RETURN count(x)") == [[60]]
+        assert min(metrics_of(it).property_bytes for it in world.nodes) == 0
+        await asyncio.sleep(3 * column_cache.RETRY_S)  # simulated time
+        assert {(metrics_of(it).builds, metrics_of(it).sharded) for it in world.nodes} == {(1, 1)}
+
+    play_cached(scenario, 0, nodes=5, config=config_with(20_000))
