@@ -22,7 +22,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import aclosing, closing, suppress
 from copy import copy
 from dataclasses import dataclass
@@ -246,9 +246,9 @@ class ColumnCache:
             self.build(current.point)  # only a cache that is read is worth compacting
         return generation
 
-    def gatherer(self, point: ReadPoint) -> GatherClient:
+    def gatherer(self, point: ReadPoint, names: Iterable[str] = ()) -> GatherClient:
         """Return the source of foreign properties for one view at ``point``."""
-        return GatherClient(self._router, self.sharding, point, self._source.timeout_ms)
+        return GatherClient(self._router, self.sharding, point, names, self._source.timeout_ms)
 
     async def _for_gather(self, point: ReadPoint) -> Generation | None:
         if point.skip_intents or point.applied.keys() != set(self._router.partitions):

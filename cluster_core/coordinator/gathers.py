@@ -8,7 +8,7 @@ way the values are those of the request's snapshot.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing, closing, suppress
 from typing import Final
 
@@ -48,23 +48,27 @@ _Runs = AsyncGenerator[list[Value], None]
 
 
 class GatherClient:
-    """A :class:`~cluster_core.columns.shard.Gatherer` for one view."""
+    """A :class:`~cluster_core.columns.shard.Gatherer` for one view, which reads ``names``."""
 
     def __init__(
-        self, router: Router, sharding: Sharding, point: ReadPoint, timeout_ms: int
+        self,
+        router: Router,
+        sharding: Sharding,
+        point: ReadPoint,
+        names: Iterable[str],
+        timeout_ms: int,
     ) -> None:
         self.traffic: Final = Traffic()
         self._rpc = router.rpc
         self._sharding = sharding
         self._point = point
+        self._names = list(filter(_is_storable, names))
         self._timeout_ms = timeout_ms
 
     async def fetch(
         self, ids: Array, partitions: Array, name: str | None, *, of_vertices: bool, is_brief: bool
     ) -> list[Value]:
-        try:
-            (name or "").encode()
-        except UnicodeEncodeError:  # no property has such a name, nor can a request
+        if name is not None and not _is_storable(name):
             return [None] * len(ids)
         values, end = np.empty(len(ids), object), len(ids)
 
@@ -73,7 +77,14 @@ class GatherClient:
             places = np.isin(partitions, some).nonzero()[0]
             joined, homes = ids.take(places).astype(">u8").tobytes(), partitions[places].tolist()
             request = GatherRequest(
-                self._point, of_vertices, joined, homes, name, is_brief, self._timeout_ms
+                self._point,
+                of_vertices,
+                joined,
+                homes,
+                name,
+                is_brief,
+                self._names,
+                self._timeout_ms,
             )
             found = await self._call(server, request)
             values[places[: len(found)]] = np.fromiter(found, object, len(found))
@@ -147,9 +158,14 @@ class GatherServer:
                 yield list(map(brief, values)) if request.is_brief else values
 
 
+def _is_storable(name: str) -> bool:
+    """Return False for a name with a lone surrogate, which no property or request can have."""
+    return name.encode(errors="ignore").decode() == name
+
+
 async def _from_cache(generation: Generation, request: GatherRequest) -> _Runs:
-    spend = TimeSlice(_SLICE_US).spend
-    with closing(GraphView(generation, request.point.timestamp, (), spend, None)) as view:
+    names, spend = request.also_decoded, TimeSlice(_SLICE_US).spend
+    with closing(GraphView(generation, request.point.timestamp, names, spend, None)) as view:
         await view.hold_vertices()
         table, ids = view.vertices, np.frombuffer(request.ids, ">u8")
         for begin in range(0, len(ids), _RUN_ROWS):

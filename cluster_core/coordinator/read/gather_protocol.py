@@ -27,6 +27,8 @@ class GatherRequest(msgspec.Struct, array_like=True, frozen=True):
     name: str | None
     is_brief: bool
     """Values that no column keeps are replaced by empty bytes."""
+    also_decoded: list[str]
+    """The other properties that the statement reads. A record is decoded once for them all."""
     timeout_ms: Milliseconds
 
     def __post_init__(self) -> None:

@@ -271,6 +271,7 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
     play_cached(scenario, 0, nodes=3, config=config_with(16_000))
 
 
+@pytest.mark.full
 def test_a_server_with_small_partitions_does_not_take_the_graph_for_small(monkeypatch):
     monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 1_000)
     monkeypatch.setattr(column_cache, "RESHARD_S", 0)

@@ -238,7 +238,7 @@ class SnapshotStore:
         patience_s = min(max(cost * COST_S, least_s), left_ms(reader.deadline) / 2_000)
         if (generation := await cache.at(point, patience_s)) is None:
             return None
-        gatherer = None if generation.held is None else cache.gatherer(point)
+        gatherer = None if generation.held is None else cache.gatherer(point, names := tuple(names))
         view = GraphView(generation, point.timestamp, names, spend, reader.read_log(), gatherer)
         view.offered_bytes = max(cost * COST_BYTES, OFFERED_BYTES_MIN)
         try:
