@@ -73,6 +73,14 @@ class Structure(Protocol[Entry, Query]):
     def working_bytes(self, query: Query, limit: int | None) -> int:
         """Estimate the memory that a search needs while it runs."""
 
+    def counts(
+        self, query: Query, is_visible: Array, extra: Sequence[Entry], spend: Spend = unmetered
+    ) -> list[int]:
+        """Return the statistics that a query's scores depend on. Those of disjoint rows add up.
+
+        The list is empty if a score depends on its own entry alone.
+        """
+
     def search(
         self,
         query: Query,
@@ -80,6 +88,7 @@ class Structure(Protocol[Entry, Query]):
         is_visible: Array,
         extra: Sequence[Entry],
         spend: Spend = unmetered,
+        totals: Sequence[int] = (),
     ) -> Hits:
         """Return the best ``limit`` matches, or all, among the visible rows and ``extra``.
 
@@ -87,6 +96,9 @@ class Structure(Protocol[Entry, Query]):
         a structure may recognize it. However many rows are invisible, fewer than ``limit`` hits
         mean that there are no more. ``extra`` holds entries that only this search sees, such as a
         transaction's own writes. They are scored on the same scale.
+
+        If this structure has only a part of the index, ``totals`` is the sum of the :meth:`counts`
+        of all parts.
 
         No more than a second or a pass over the index lies between two calls of ``spend``.
         """

@@ -148,6 +148,11 @@ class VectorStructure:
         space = self._spaces.get(len(query))
         return 0 if space is None else _SCORED_BYTES * space.scored_count(limit)
 
+    def counts(
+        self, query: Array, is_visible: Array, extra: Sequence[Array], spend: Spend = unmetered
+    ) -> list[int]:
+        return []
+
     def search(
         self,
         query: Array,
@@ -155,6 +160,7 @@ class VectorStructure:
         is_visible: Array,
         extra: Sequence[Array],
         spend: Spend = unmetered,
+        totals: Sequence[int] = (),
     ) -> Hits:
         rows, scores = EMPTY, np.zeros(0, np.float32)
         if (space := self._spaces.get(len(query))) is not None:

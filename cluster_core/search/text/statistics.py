@@ -2,7 +2,11 @@
 
 The counts follow the searches: each one first adds and subtracts the rows by which its visibility
 mask differs from the previous one. So a score depends on the snapshot alone, not on the versions
-that a server still holds.
+that a server still holds. If the masks differ by much, a search leaves most of that to maintenance,
+and corrects only the counts of its own terms.
+
+The *counts* of a search are one list: the documents of each field, the words of each field, and the
+documents with each term. Those of disjoint rows add up, also across servers.
 """
 
 from __future__ import annotations
@@ -19,7 +23,7 @@ from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unp
 from cluster_core.search.text.query import Term
 from cluster_core.search.workers import Spend
 
-__all__ = ["Statistics", "Weights", "idf"]
+__all__ = ["Statistics", "Weights", "add_counts", "idf", "weights_of"]
 
 
 def idf(frequency: int, documents: float) -> float:
@@ -32,6 +36,28 @@ class Weights(NamedTuple):
 
     idfs: dict[Term, float]
     average_lengths: list[float]
+
+
+def weights_of(terms: Sequence[Term], counts: Sequence[int]) -> Weights:
+    fields = (len(counts) - len(terms)) // 2
+    idfs = {term: idf(counts[at], counts[term.field]) for at, term in enumerate(terms, 2 * fields)}
+    return Weights(idfs, [counts[fields + at] / (counts[at] or 1) or 1.0 for at in range(fields)])
+
+
+def add_counts(
+    counts: list[int], terms: Sequence[Term], entries: Sequence[Entry], sign: int, spend: Spend
+) -> None:
+    """Add the counts of some entries, or with a ``sign`` of -1 subtract them."""
+    fields, passing_us = (len(counts) - len(terms)) // 2, pass_us(entries)
+    for field in range(fields):
+        spend(3 * passing_us)
+        texts = [entry[field] for entry in entries if entry[field]]
+        counts[field] += sign * len(texts)
+        counts[fields + field] += sign * sum(map(length_of, texts))
+    for at, (field, word) in enumerate(terms, 2 * fields):
+        spend(passing_us)
+        needle = f" {word} "
+        counts[at] += sign * sum(needle in entry[field] for entry in entries)
 
 
 class Statistics:
@@ -108,22 +134,18 @@ class Statistics:
             characters -= self._toggle(int(self._unaligned[0])) + 16
             self._unaligned = self._unaligned[1:]
 
-    def weights(self, terms: Iterable[Term], extra: Sequence[Entry], spend: Spend) -> Weights:
-        """Return the statistics of the counted rows and ``extra`` together."""
-        documents, lengths = self._documents.copy(), self._lengths.copy()
-        for entry in extra:
-            for field, text in enumerate(entry):
-                documents[field] += bool(text)
-                lengths[field] += length_of(text)
-        idfs, passing_us = {}, pass_us(extra)
-        for term in terms:
-            frequency = self.frequency(term)
-            if extra:
-                spend(passing_us)
-                needle = f" {term.word} "
-                frequency += sum(needle in entry[term.field] for entry in extra)
-            idfs[term] = idf(frequency, documents[term.field])
-        return Weights(idfs, [n / c if c else 1.0 for n, c in zip(lengths, documents, strict=True)])
+    def counts(self, terms: Iterable[Term]) -> list[int]:
+        """Return the counts of the counted rows."""
+        return [*self._documents, *self._lengths, *map(self.frequency, terms)]
+
+    def unaligned(self) -> tuple[list[Entry], list[Entry]]:
+        """Return the entries that the counts lack for the last mask, and those in excess."""
+        is_counted = self._is_counted[self._unaligned]
+        lacking, excess = (
+            list(filter(None, map(self._entries.__getitem__, self._unaligned[mask].tolist())))
+            for mask in (~is_counted, is_counted)
+        )
+        return lacking, excess
 
     def _toggle(self, row: int) -> int:
         """Add a row to the counts, or subtract it if it is counted. Return its size."""

@@ -29,7 +29,7 @@ from cluster_core.search.text.loads import CALL_MAX, load_of
 from cluster_core.search.text.parser import parse_query
 from cluster_core.search.text.query import TextQuery
 from cluster_core.search.text.scoring import score
-from cluster_core.search.text.statistics import Statistics, Weights
+from cluster_core.search.text.statistics import Statistics, Weights, add_counts, weights_of
 from cluster_core.search.workers import Spend, unmetered
 
 __all__ = ["TextStructure"]
@@ -44,7 +44,7 @@ segment adds to the time of a search.
 """
 STEP_REMOVALS: Final = 5_000
 ALIGN_CHARACTERS: Final = 50_000
-"""The most text by which a search corrects the statistics. ``maintain`` does the rest."""
+"""The most text by which a search moves the statistics. ``maintain`` does the rest."""
 SMALL_INDEX: Final = 256
 """Up to this size all candidates are scored, so that ties do not depend on tantivy's segments."""
 TOLERANCE: Final = 1.01
@@ -171,7 +171,7 @@ class TextStructure:
         postings = sum(map(self._statistics.frequency, query.terms))
         matches = self._live_rows if query.scans else min(postings, self._live_rows)
         scored = matches if limit is None else min(matches, 2 * limit)
-        scored += len(self._entries) - self._indexed.end
+        scored += len(self._entries) - self._indexed.end + self._statistics.backlog
         # Scoring reads an entry once for each term, and tests each of its words for a pattern.
         size = self._characters / max(self._live_rows, 1)
         per_entry = 1 + (len(query.terms) * (0.1 + size / 500)) + query.scans * size / 5
@@ -190,6 +190,23 @@ class TextStructure:
             candidates = min(candidates, limit + len(self._entries) - self._indexed.end)
         return min(load.size_bytes, CALL_MAX.size_bytes) + _CANDIDATE_BYTES * candidates
 
+    def counts(
+        self, query: TextQuery, is_visible: Array, extra: Sequence[Entry], spend: Spend = unmetered
+    ) -> list[int]:
+        if not query.terms:
+            return []
+        statistics = self._statistics
+        with self._lock:
+            statistics.follow(is_visible)
+            statistics.align(ALIGN_CHARACTERS)
+            counts = statistics.counts(query.terms)
+            lacking, excess = statistics.unaligned() if statistics.backlog else ([], [])
+        if lacking or extra:
+            add_counts(counts, query.terms, [*lacking, *extra], 1, spend)
+        if excess:
+            add_counts(counts, query.terms, excess, -1, spend)
+        return counts
+
     def search(
         self,
         query: TextQuery,
@@ -197,20 +214,20 @@ class TextStructure:
         is_visible: Array,
         extra: Sequence[Entry],
         spend: Spend = unmetered,
+        totals: Sequence[int] = (),
     ) -> Hits:
         if limit == 0:
             return Hits(EMPTY, np.zeros(0))
         (reader, end), visible = self._indexed, is_visible.data
-        with self._lock:
-            self._statistics.follow(is_visible)
-            self._statistics.align(ALIGN_CHARACTERS)
-            weights = self._statistics.weights(query.terms, extra, spend)
-            recent = list(compress(range(end, len(self._entries)), visible[end:]))
+        weights = weights_of(query.terms, totals or self.counts(query, is_visible, extra, spend))
+        recent = list(compress(range(end, len(self._entries)), visible[end:]))
         if reader is None:
             return self._best(query, weights, limit, recent, extra, spend)
         translation = Translation(weights, partial(self._vocabulary, is_visible), spend)
         ranking = CandidateSearch(reader, end, self._statistics, translation).ranking(query.root)
         count = reader.size if reader.size <= SMALL_INDEX else 1024 if limit is None else limit + 6
+        if totals:  # most rows may be those of partitions that other servers search
+            count = count * self._live_rows // max(int(np.count_nonzero(is_visible)), 1) or count
         while True:
             spend(min(count, reader.size))
             rows, bound, total = ranking(count)

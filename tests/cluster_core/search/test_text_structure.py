@@ -115,10 +115,28 @@ def test_maintenance_completes_a_large_correction_of_the_statistics(monkeypatch)
     monkeypatch.setattr(module, "ALIGN_CHARACTERS", 500)
     is_visible = np.ones(20, bool)
     expected = scores(small, "ba", is_visible)
-    assert scores(structure, "ba", is_visible).keys() == expected.keys()
+    assert scores(structure, "ba", is_visible) == expected
     assert structure.backlog
+    assert scores(structure, "ba", np.arange(100) < 20) == expected
     drain(structure)
     assert scores(structure, "ba", is_visible) == expected
+
+
+def test_parts_of_an_index_score_like_the_whole_with_the_sum_of_their_counts():
+    rng, whole, parts = random.Random(0), new(), [new(), new()]
+    entries, is_visible = random_entries(rng, 80), np.ones(80, bool)
+    for structure, some in zip([whole, *parts], [entries, entries[:50], entries[50:]], strict=True):
+        structure.add(0, some)
+        drain(structure)
+    for text in [random_query(rng) for _ in range(20)]:
+        query, found = whole.parse(text), {}
+        totals = list(
+            map(sum, zip(*(it.counts(query, is_visible, []) for it in parts), strict=True))
+        )
+        for part, first in zip(parts, (0, 50), strict=True):
+            rows, values = part.search(query, None, is_visible, [], totals=totals)
+            found.update(zip((rows + first).tolist(), values.tolist(), strict=True))
+        assert found == scores(whole, text, is_visible), text
 
 
 def test_a_search_without_a_limit_returns_every_match_and_removal_frees_memory():
