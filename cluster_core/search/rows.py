@@ -16,7 +16,8 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.common.types import ID_BYTES, Timestamp
+from cluster_core.common.partitions import Partitions
+from cluster_core.common.types import ID_BYTES, Partition, Timestamp
 
 __all__ = ["DIGEST_BYTES", "Change", "RowImage", "VersionedRows"]
 
@@ -75,6 +76,10 @@ class VersionedRows:
         self._masks: dict[Timestamp, Array] = {}
         """The latest masks, by the earliest timestamp for which they are known to hold."""
         self._readers: Counter[Timestamp] = Counter()
+        self._partitions: Array = np.zeros(0, np.uint32)
+        """The relative partition of each row, as far as :meth:`within` has needed it."""
+        self._within: tuple[Array, list[Partition], Array] = EMPTY, [], EMPTY
+        """The arguments and the result of the latest call of :meth:`within`."""
 
     @property
     def live_count(self) -> int:
@@ -82,7 +87,8 @@ class VersionedRows:
 
     @property
     def size_bytes(self) -> int:
-        return _ROW_BYTES * len(self._ends) + _LIVE_ROW_BYTES * len(self._live)
+        size = _ROW_BYTES * len(self._ends) + _LIVE_ROW_BYTES * len(self._live)
+        return size + self._partitions.nbytes
 
     @property
     def revision(self) -> tuple[int, int]:
@@ -185,6 +191,19 @@ class VersionedRows:
             mask = mask.copy()
             mask[rows] = False
         return mask
+
+    def within(self, mask: Array, chosen: list[Partition], partitions: Partitions) -> Array:
+        """Restrict a mask to the rows of some partitions. The result never changes either."""
+        if mask is not self._within[0] or chosen != self._within[1]:
+            new = self._identities[len(self._partitions) * self._width :]
+            # An identity ends with the id of the node, or of the relationship's source.
+            ids = np.frombuffer(new, ">u8").reshape(-1, self._width // ID_BYTES)[:, -1]
+            relative = (ids % partitions.count).astype(np.uint32)
+            self._partitions = np.concatenate([self._partitions, relative])
+            is_chosen = np.zeros(partitions.count, np.bool_)
+            is_chosen[list(map(partitions.relative, chosen))] = True
+            self._within = mask, chosen, mask & is_chosen.take(self._partitions[: len(mask)])
+        return self._within[2]
 
     # Saving.
 

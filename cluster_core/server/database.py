@@ -39,6 +39,7 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.search.messages import SEARCH, SearchAnswer, SearchRequest
 from cluster_core.coordinator.sharding import Sharding
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
@@ -248,6 +249,7 @@ class Database:
             self._server.closed,
         )
         self.sharding = Sharding(self.router)
+        self.router.rpc.serve(SEARCH, self._serve_search)
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
         self.router.rpc.serve(GATHER, lambda _, it: self.statements.columns.gathers.serve(it))
         self.queries = Queries(
@@ -431,8 +433,16 @@ class Database:
             self.config.storage.search_index_bytes_max,
             self._server.memory,
             self._server.budgets.search_memories,
+            self.sharding,
+            self.router,
             is_default=not self.id,
         )
+
+    async def _serve_search(self, peer: NodeId, request: SearchRequest) -> SearchAnswer:
+        from cluster_core.coordinator.search.sharded import serve
+
+        memory = self._server.budgets.governor.reserve(self.config.limits)
+        return await serve(self.searches, memory, request)
 
     def _history_epoch(self) -> int:
         return (

@@ -19,6 +19,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.budget import CacheBudget
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
+from cluster_core.coordinator import sharding
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import KotobaError, Refused
@@ -321,8 +322,11 @@ async def _violate_a_constraint(cluster: KotobaCluster) -> None:
 
 
 async def _drop_a_search_index(cluster: KotobaCluster) -> None:
-    """The drop asks all servers whether their catalogs still have the index."""
-    await cluster.execute_cypher("CREATE FULLTEXT INDEX words FOR (p:Person) ON EACH [p.name]")
+    """A sharded search asks the holders, and the drop asks if any catalog still has the index."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sharding, "FORCED", True)
+        await cluster.execute_cypher("CREATE FULLTEXT INDEX words FOR (p:Person) ON EACH [p.name]")
+        await cluster.execute_cypher("CALL db.index.fulltext.queryNodes('words', 'ada')")
     await cluster.execute_cypher("DROP INDEX words")
 
 

@@ -62,7 +62,7 @@ class PartitionState(NamedTuple):
 
 
 class ChangeCursor:
-    """The position of derived data in the change logs of all partitions.
+    """The position of derived data in the change logs of the partitions in ``states``.
 
     ``epoch`` grows when the cluster's mode changes, and when a replica is found to have diverged.
     Either can change history outside the change log.
@@ -76,14 +76,15 @@ class ChangeCursor:
 
     def stale(self, point: ReadPoint) -> list[Partition]:
         """Return the partitions that may have unread versions at or below ``point``."""
-        states = self.states
-        return [it for it, index in point.applied.items() if index > states[it].quiet_index]
+        states, applied = self.states, point.applied.items()
+        return [it for it, index in applied if it in states and index > states[it].quiet_index]
 
     def is_valid(self) -> bool:
         """Return False if the epoch or the mode of a local replica has changed."""
         for group, replica in self._replicas.items():  # every cached statement runs this
             turn = replica.mode.turn
-            if turn and turn > self.states[group - FIRST_PARTITION_GROUP].turn:
+            partition = group - FIRST_PARTITION_GROUP
+            if turn and partition in self.states and turn > self.states[partition].turn:
                 return False
         return self._first_epoch == self._epoch()
 
@@ -94,8 +95,9 @@ class ChangeCursor:
     def has_news(self) -> bool:
         """Return True if the log of a local replica has grown since it was read."""
         return any(
-            replica.applied > self.states[partition_of_group(group)].quiet_index
+            replica.applied > state.quiet_index
             for group, replica in self._replicas.items()
+            if (state := self.states.get(partition_of_group(group))) is not None
         )
 
 

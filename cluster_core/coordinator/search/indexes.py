@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Final, NamedTuple
 
 from cluster_core.catalog.indexes import IndexTable
@@ -21,8 +22,10 @@ from cluster_core.common.supervision import spawn
 from cluster_core.coordinator.search.feed import VersionFeed
 from cluster_core.coordinator.search.local_index import Content, LocalIndex, Resources
 from cluster_core.coordinator.search.memory import SearchMemory
-from cluster_core.errors import KotobaError
+from cluster_core.coordinator.sharding import Sharding
+from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.replication.router import Router
 from cluster_core.search.saved import SavedCopies
 from cluster_core.search.workers import Workers
 
@@ -74,12 +77,18 @@ class SearchIndexes:
         bytes_max: int,
         budget: MemoryBudget,
         peers: list[SearchMemory],
+        sharding: Sharding,
+        router: Router,
         *,
         is_default: bool,
     ) -> None:
         self.workers: Final = workers
         self.metrics: Final = metrics
         self.local: Final[dict[int, LocalIndex]] = {}
+        self.sharding: Final = sharding
+        self.router: Final = router
+        self._unseen_bytes: float | None = 0.0
+        """The size by which an overflow has proven the extrapolation too low, once known."""
         self._table = table
         self._memory = SearchMemory(
             budget, bytes_max, self._used_bytes, self._drop_historic, self._evict, peers
@@ -87,7 +96,16 @@ class SearchIndexes:
         self._is_default = is_default
         self._reported = 0, 0
         """This database's share of the backlog and of the indexes that are too large."""
-        self._resources = Resources(feed, workers, saved, metrics, self._memory)
+        self._resources = Resources(
+            feed,
+            workers,
+            saved,
+            metrics,
+            self._memory,
+            sharding.held,
+            self._demand_sharding,
+            self._drop_outdated,
+        )
         self._upkeep: dict[int, asyncio.Task[None]] = {}
         self._is_closed = False
 
@@ -102,6 +120,33 @@ class SearchIndexes:
         for index in self.local.values():
             index.evict()
 
+    def _drop_outdated(self) -> None:
+        for index in self.local.values():
+            if index.is_outdated:
+                index.discard()
+
+    def _demand_sharding(self, has_overflowed: bool) -> None:
+        self.sharding.weigh("search", inf, 0)
+        if has_overflowed:
+            self._unseen_bytes = None
+
+    def _weigh(self) -> None:
+        """Report the size that whole indexes would have, once it can be extrapolated.
+
+        Partitions may differ in size. Uncorrected, a server with small ones would overflow forever.
+        """
+        whole_bytes, count, is_exact = 0.0, self.router.partitions.count, True
+        for index in self.local.values():
+            content = index.current
+            if content is None or not content.cursor.states or content.structure.backlog:
+                return
+            whole_bytes += content.size_bytes * count / len(content.cursor.states)
+            is_exact &= content.held is None
+        share_bytes = max(self._memory.share_bytes, 0)
+        if is_exact or self._unseen_bytes is None:
+            self._unseen_bytes = 0 if is_exact else max(share_bytes - whole_bytes, 0)
+        self.sharding.weigh("search", whole_bytes + self._unseen_bytes, share_bytes)
+
     def _slowdown(self) -> int:
         is_idle = asyncio.get_running_loop().time() > self._memory.used_at + IDLE_S
         return IDLE_SLOWDOWN if is_idle and not self._is_default else 1
@@ -114,6 +159,13 @@ class SearchIndexes:
         if index.is_too_large and self._memory.evictable():
             index.resume()
         return index
+
+    def by_id(self, index: int) -> LocalIndex:
+        """Like :meth:`of` for a peer, whose catalog may be ahead. Raises Unavailable."""
+        for definition in self._table.cache().searches.values():
+            if definition.id == index:
+                return self.of(definition)
+        raise Unavailable("a replica does not know the search index")
 
     def _started(self, definition: IndexDefinition) -> LocalIndex:
         """Return the index for a definition of the local catalog, and start it if it is new."""
@@ -152,6 +204,7 @@ class SearchIndexes:
                     await self.workers.background(partial(saved.keep_only, kept))
             if not self._memory.has_room(for_historic=True):
                 self._drop_historic()
+            self._weigh()
             self._report()
             await asyncio.sleep(LOOK_EVERY_S * self._slowdown())
 
@@ -169,6 +222,7 @@ class SearchIndexes:
         tasks = [self._upkeep.pop(dropped), *self.local.pop(dropped).close()]
         tasks[0].cancel()
         self._memory.record()
+        self._unseen_bytes = 0
         for index in self.local.values():
             index.resume()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -221,6 +275,7 @@ class _Upkeep:
             del content
             await index.at(await self._resources.feed.now())
             self._followed_at = self._now()
+        await index.replace_if_due()
         if self._now() > index.historic_used_at + RETAINED_MS / 1000:
             index.historic = None
 
@@ -236,7 +291,7 @@ class _Upkeep:
             await resources.workers.background(structure.maintain)
             if structure.saves_maintenance:
                 content.saved_revision = None
-            if not resources.memory.has_room():
+            if not self._index.find_room(content):
                 self._index.overflow()
                 return LOOK_EVERY_S
         if resources.saved is not None and self._is_save_due(content):

@@ -2,18 +2,22 @@
 
 One task at a time builds or advances the index. It belongs to no statement, so a timeout cannot
 tear it. A snapshot below the floor gets a separate index, built for that timestamp.
+
+In a sharded database the content has only the partitions of this server's replicas. That set is
+fixed: when the replicas move, a second task builds its replacement while it serves.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
+from cluster_core.common.memory import SMALL_BYTES
 from cluster_core.common.metrics import SearchMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_chunks
@@ -43,6 +47,8 @@ log = logging.getLogger("kotoba.search")
 
 TOO_LARGE_PAUSE: Final = 100
 """After a build that did not fit, the pause is a second plus this many times its duration."""
+REPLACE_AFTER_S: Final = 2.0
+"""Outdated content is replaced after this time plus that of its build, as more moves may follow."""
 _CHANGES_PER_TURN: Final = 1_000
 _ADD_US: Final = 50
 
@@ -56,6 +62,12 @@ class Resources:
     saved: SavedCopies | None
     metrics: SearchMetrics
     memory: SearchMemory
+    held: Callable[[], frozenset[Partition] | None]
+    """Returns the partitions that an index should have now, or None for all."""
+    demand_sharding: Callable[[bool], None]
+    """Turns sharding on if this server lacks a partition. The argument is True for an overflow."""
+    drop_outdated: Callable[[], None]
+    """Frees the content of every index that has other partitions than it should."""
 
 
 @dataclass(slots=True, eq=False)
@@ -68,6 +80,8 @@ class Content:
     saved_revision: object = None
     """The revision of the rows in the saved copy, or None if that is outdated."""
     is_historic: bool = False
+    held: frozenset[Partition] | None = None
+    """The partitions whose rows it has, or None if the database was not sharded at its build."""
 
     @property
     def size_bytes(self) -> int:
@@ -90,6 +104,7 @@ class LocalIndex:
         self.progress = 0.0
         """The share of the partitions that the running build has read."""
         self.is_too_large = False
+        self.is_closed = False
         self.is_evicted = False
         """It gave way to another database, and stays empty until a client uses it."""
         self._resources = resources
@@ -97,10 +112,14 @@ class LocalIndex:
         self._unfinished: list[Content] = []
         self._task: asyncio.Task[KotobaError | None] | None = None
         self._historic_task: asyncio.Task[KotobaError | None] | None = None
+        self._replacement: asyncio.Task[KotobaError | None] | None = None
+        self._outdated_at: float | None = None
+        self._held: frozenset[Partition] | None = None
+        """The partitions of the latest content, or of the latest attempt to build it."""
+        self._blank: Structure[Any, Any] | None = None
         self._may_load = True
         self._build_s = 0.0
         self._paused_until = 0.0
-        self._is_closed = False
 
     def size_bytes(self, with_historic: bool) -> int:
         contents = filter(None, (self.current, self.historic, *self._unfinished))
@@ -108,7 +127,18 @@ class LocalIndex:
 
     @property
     def is_paused(self) -> bool:
-        return asyncio.get_running_loop().time() < self._paused_until
+        is_early = asyncio.get_running_loop().time() < self._paused_until
+        return is_early and self._held == self._resources.held()
+
+    @property
+    def is_sharded(self) -> bool:
+        """True if a search needs other servers."""
+        return (self._resources.held() if self.current is None else self.current.held) is not None
+
+    @property
+    def is_outdated(self) -> bool:
+        """True if the content has other partitions than it should."""
+        return self.current is not None and self.current.held != self._resources.held()
 
     def too_large(self) -> TooLarge:
         detail = (
@@ -116,10 +146,13 @@ class LocalIndex:
         )
         return self._resources.memory.too_large(detail)
 
+    def closed(self) -> Unavailable:
+        return Unavailable(f"the index `{name_of(self.definition)}` was closed during a search")
+
     def close(self) -> list[asyncio.Task[Any]]:
         """Free the content, and return the cancelled tasks."""
-        self._is_closed, self.current, self.historic = True, None, None
-        tasks = [task for task in (self._task, self._historic_task) if task is not None]
+        self.is_closed, self.current, self.historic = True, None, None
+        tasks = list(filter(None, (self._task, self._historic_task, self._replacement)))
         for task in tasks:
             task.cancel()
         return list(tasks)
@@ -139,11 +172,16 @@ class LocalIndex:
             self.discard()
             self.is_evicted = self._may_load = True
 
-    async def at(self, point: ReadPoint) -> Content:
-        """Return content that serves ``point`` in this turn. Raises a KotobaError."""
-        while not self._is_closed:
+    async def at(self, point: ReadPoint, patience_s: float | None = None) -> Content:
+        """Return content that serves ``point`` in this turn. Raises a KotobaError.
+
+        With ``patience_s``, a build that takes longer goes on, and this call raises Unavailable.
+        """
+        while not self.is_closed:
             content = self.valid()
-            if content is None or point.timestamp > content.rows.watermark:
+            if content is None and self._replacement is not None and not self._replacement.done():
+                await _outcome(self._replacement, patience_s, is_own=False)
+            elif content is None or point.timestamp > content.rows.watermark:
                 is_idle = self._task is None or self._task.done()
                 if is_idle and content is not None and not content.cursor.stale(point):
                     content.rows.settle(point.timestamp)
@@ -152,20 +190,37 @@ class LocalIndex:
                     raise self.too_large()
                 if is_idle:
                     self._task = self._start(self._reach(content, point))
-                await _outcome(self._task, is_own=is_idle)
+                await _outcome(self._task, None if content else patience_s, is_own=is_idle)
             elif point.timestamp >= content.rows.floor:
                 return content
-            elif (historic := self._historic_at(point)) is not None:
+            elif (historic := self._historic_at(point, content.held)) is not None:
                 return historic
             else:
                 if is_idle := self._historic_task is None or self._historic_task.done():
-                    self._historic_task = self._start(self._build_historic(point))
-                await _outcome(self._historic_task, is_own=is_idle)
-        raise Unavailable(f"the index `{name_of(self.definition)}` was closed during a search")
+                    self._historic_task = self._start(self._build_historic(point, content.held))
+                await _outcome(self._historic_task, None, is_own=is_idle)
+        raise self.closed()
 
-    def _historic_at(self, point: ReadPoint) -> Content | None:
+    async def replace_if_due(self) -> None:
+        """Start to build the replacement of content that has been outdated for long enough."""
+        now = asyncio.get_running_loop().time()
+        if not self.is_outdated or (self._replacement is not None and not self._replacement.done()):
+            self._outdated_at = None
+        elif self._outdated_at is None:
+            self._outdated_at = now
+        elif now >= self._outdated_at + REPLACE_AFTER_S + self._build_s:
+            point = await self._feed.now()
+            if self.is_outdated:
+                self._replacement = self._start(self._reach(None, point))
+
+    async def blank(self) -> Structure[Any, Any]:
+        """Return an empty structure, which parses queries and searches extra entries."""
+        self._blank = self._blank or await self._structure()
+        return self._blank
+
+    def _historic_at(self, point: ReadPoint, held: frozenset[Partition] | None) -> Content | None:
         content = self.historic
-        if content is None or content.rows.floor != point.timestamp:
+        if content is None or content.rows.floor != point.timestamp or content.held != held:
             return None
         self.historic_used_at = asyncio.get_running_loop().time()
         return content if content.cursor.is_valid() else None
@@ -191,10 +246,12 @@ class LocalIndex:
             else:
                 await self._open(point)
         except _Stale:
-            self.discard()
+            if self.current is content:
+                self.discard()
         except TooLarge:
             self.overflow()
-            raise
+            if self.is_paused:
+                raise
         except KotobaError:
             raise
         except Exception:
@@ -205,16 +262,22 @@ class LocalIndex:
         now = asyncio.get_running_loop().time
         began = now()
         try:
-            self.current = await self._loaded(point) or await self._built(point)
+            if (content := await self._loaded(point)) is None:
+                self._held = self._resources.held()
+                content = await self._built(point, self._held)
+            self.current, self._held = content, content.held
             self.is_too_large = False
         finally:
             self._build_s = now() - began
 
     def overflow(self) -> None:
-        """Give up the content because it does not fit, and pause before the next build."""
+        """Give up the content because it does not fit, and pause before another build of it."""
+        self.discard()
+        self._resources.demand_sharding(True)
+        if self._held != self._resources.held():
+            return
         if not self.is_too_large:
             log.warning("%s", self.too_large().detail)
-        self.discard()
         self.is_too_large = True
         self._paused_until = asyncio.get_running_loop().time() + 1 + TOO_LARGE_PAUSE * self._build_s
 
@@ -222,8 +285,17 @@ class LocalIndex:
         """End the pause after an overflow, because memory has become free."""
         self._paused_until = 0.0
 
+    def find_room(self, content: Content, more_bytes: int = 0) -> bool:
+        """Return True if content fits, if need be in place of outdated content."""
+        memory = self._resources.memory
+        fits = memory.has_room(more_bytes, for_historic=content.is_historic)
+        if fits or content.is_historic:
+            return fits
+        self._resources.drop_outdated()
+        return memory.has_room(more_bytes)
+
     def _require_room(self, content: Content, more_bytes: int = 0) -> None:
-        if not self._resources.memory.has_room(more_bytes, for_historic=content.is_historic):
+        if not self.find_room(content, more_bytes):
             raise self.too_large()
 
     # Advancing.
@@ -279,21 +351,34 @@ class LocalIndex:
         """The first structure of a kind imports its library."""
         return await self._resources.workers.foreground(partial(new_structure, self.definition))
 
-    async def _built(self, point: ReadPoint, *, is_historic: bool = False) -> Content:
+    async def _built(
+        self, point: ReadPoint, held: frozenset[Partition] | None, *, is_historic: bool = False
+    ) -> Content:
         definition, cursor = self.definition, self._feed.start()
         rows = VersionedRows(point.timestamp, of_relationships=definition.for_relationships)
-        content = Content(rows, await self._structure(), cursor, is_historic=is_historic)
+        content = Content(rows, await self._structure(), cursor, is_historic=is_historic, held=held)
+        partitions = sorted(point.applied if held is None else held)
+
+        def is_replacement() -> bool:
+            return self.current is not None and not is_historic
+
         pages = self._feed.changes(
-            definition, content.structure, sorted(point.applied), point, None, cursor.states
+            definition, content.structure, partitions, point, None, cursor.states
         )
         self._unfinished.append(content)
         try:
             async with aclosing(pages):
                 async for page in pages:
                     size = sum(change.size_bytes for change in page) // 2
+                    if is_replacement():  # outdated content must not make the budget refuse it
+                        self.find_room(content, size + SMALL_BYTES)
                     await self._resources.memory.admit_page(size)
                     await self._apply(content, page)
-                    self.progress = len(cursor.states) / len(point.applied)
+                    self.progress = len(cursor.states) / len(partitions)
+            # A replacement takes over once it is as fast as the content that still serves.
+            while is_replacement() and content.structure.backlog:
+                await self._resources.workers.background(content.structure.maintain)
+                self._require_room(content)
         finally:
             self._unfinished.remove(content)
             self.progress = 0.0
@@ -301,9 +386,9 @@ class LocalIndex:
         self._resources.metrics.builds += 1
         return content
 
-    async def _build_historic(self, point: ReadPoint) -> None:
+    async def _build_historic(self, point: ReadPoint, held: frozenset[Partition] | None) -> None:
         self.historic = None
-        self.historic = await self._built(point, is_historic=True)
+        self.historic = await self._built(point, held, is_historic=True)
         self.historic_used_at = asyncio.get_running_loop().time()
 
     async def _loaded(self, point: ReadPoint) -> Content | None:
@@ -331,8 +416,12 @@ class LocalIndex:
         content = Content(rows, structure, cursor, rows.revision)
         if point.timestamp < rows.watermark:
             point = await self._feed.now()
-        if point.timestamp < rows.watermark or turns.keys() != point.applied.keys():
+        if point.timestamp < rows.watermark or not turns.keys() <= point.applied.keys():
             return None
+        if len(turns) < len(point.applied):  # the database was sharded before the restart
+            self._resources.demand_sharding(False)
+        if len(turns) < len(point.applied) or turns.keys() == self._resources.held():
+            content.held = frozenset(turns)
         self._unfinished.append(content)
         try:
             self._require_room(content)
@@ -344,9 +433,13 @@ class LocalIndex:
         return content
 
 
-async def _outcome(task: asyncio.Task[KotobaError | None] | None, *, is_own: bool) -> None:
+async def _outcome(
+    task: asyncio.Task[KotobaError | None] | None, patience_s: float | None, *, is_own: bool
+) -> None:
     """Wait for a task. Its error concerns only the caller whose snapshot it was reading."""
     assert task is not None
-    await asyncio.wait([task])
+    await asyncio.wait([task], timeout=patience_s)
+    if not task.done():
+        raise Unavailable("a search index is still being built")
     if is_own and not task.cancelled() and (error := task.result()) is not None:
         raise error

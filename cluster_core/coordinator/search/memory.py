@@ -69,6 +69,11 @@ class SearchMemory:
                 return False
         return True
 
+    @property
+    def share_bytes(self) -> int:
+        """The limit, less the current indexes of the other databases."""
+        return min(self._bytes_max, self._budget.capacity_bytes) - self._bytes_of_peers(False)
+
     def _bytes_of_peers(self, with_historic: bool) -> int:
         used = self._budget.used_bytes
         historic = used["search_history"] - self._historic.size_bytes

@@ -19,7 +19,7 @@ def search_index_too_large(facts: Facts) -> Iterator[Issue]:
             severity="warning",
             summary=f"a vector or full-text index does not fit the memory of {listed(names)}: "
             "searches in it fail there, and SHOW INDEXES names it",
-            action="Raise --search-index-bytes-max or the memory, or drop an index",
+            action="Raise --search-index-bytes-max or the memory, add servers, or drop an index",
             command="kotoba-cluster --search-index-bytes-max=BYTES",
             nodes=names,
         )

@@ -8,7 +8,7 @@ them can displace a hit or change a score.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterator
-from contextlib import aclosing
+from contextlib import AbstractContextManager, aclosing, nullcontext
 from functools import partial
 from typing import Any, Final
 
@@ -16,8 +16,9 @@ import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, compute
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import ID_BYTES, Timestamp
-from cluster_core.coordinator.search.local_index import Content
+from cluster_core.common.types import ID_BYTES
+from cluster_core.coordinator.search.local_searcher import LocalSearcher
+from cluster_core.coordinator.search.sharded import ShardedSearcher
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
@@ -28,6 +29,7 @@ from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.records import EDGE
+from cluster_core.scan.host import ReadPoint
 from cluster_core.search.structure import Hits
 
 __all__ = ["IndexSearch"]
@@ -36,11 +38,10 @@ FIRST_HITS: Final = 16
 """A search without a limit first asks for this many hits, since its statement may need no more."""
 GROWTH: Final = 16
 PAGE_MAX: Final = 256
-_HIT_BYTES: Final = 32
 _ENTRIES_PER_TURN: Final = 100
-_EXTRA_US: Final = 50
 
 _Page = list[tuple[Element, float]]
+_Searcher = LocalSearcher | ShardedSearcher
 
 
 class IndexSearch:
@@ -70,19 +71,38 @@ class IndexSearch:
         point = await self._reader.point()
         if point.skip_intents:
             raise Unavailable("this server has no snapshot for a search yet; try again")
-        content = await self._context.searches.of(definition).at(point)
+        searcher, pin = await self._searcher(definition, point, query, keep)
         self._context.searches.metrics.searches += 1
         skip, left = query.skip, query.limit
-        with content.rows.pinned(point.timestamp):
-            ranked = self._ranked(definition, content, point.timestamp, query, keep)
-            async with aclosing(ranked):
+        with pin:
+            async with aclosing(self._ranked(definition, searcher, query)) as ranked:
                 async for hits in ranked:
-                    found = await self._resolved(content, hits, query)
+                    found = await self._resolved(searcher, hits, query)
                     page, skip = found[skip:][:left], max(skip - len(found), 0)
                     if page:
                         yield page
                     if left is not None and not (left := left - len(page)):
                         return
+
+    async def _searcher(
+        self,
+        definition: IndexDefinition,
+        point: ReadPoint,
+        query: IndexQuery,
+        keep: Callable[[int], None],
+    ) -> tuple[_Searcher, AbstractContextManager[None]]:
+        """Return the searcher, and the pin of its rows, which must be entered in this turn."""
+        searches = self._context.searches
+        index = searches.of(definition)
+        # A build that does not fit may shard the index meanwhile.
+        if not index.is_sharded and (content := await index.at(point)).held is None:
+            searcher = LocalSearcher(content, point.timestamp, searches.workers, keep)
+            return searcher, content.rows.pinned(point.timestamp)
+        blank = await index.blank()
+        sharded = ShardedSearcher(
+            searches, index, blank, point, query, lambda: self._reader.deadline, keep
+        )
+        return sharded, nullcontext()
 
     async def _definition(self, query: IndexQuery) -> IndexDefinition:
         """Programs match the start of these messages, which is therefore Neo4j's."""
@@ -106,7 +126,7 @@ class IndexSearch:
             for label in definition.search.labels:
                 tracker.search(KINDS[query.of], (label,), None)
 
-    async def _own_entries(self, definition: IndexDefinition, content: Content) -> list[Any]:
+    async def _own_entries(self, definition: IndexDefinition, searcher: _Searcher) -> list[Any]:
         """Return the entries of the changed elements, and remember whose they are."""
         assert definition.search is not None
         if not self._changes.touched:
@@ -119,34 +139,23 @@ class IndexSearch:
         }
         entries, time_slice = [], TimeSlice(_ENTRIES_PER_TURN)
         for element in changed.values():
-            if (entry := content.structure.entry_of(element.current_properties())) is not None:
+            if (entry := searcher.structure.entry_of(element.current_properties())) is not None:
                 entries.append(entry)
                 self._own.append(element)
             await time_slice.spend(1)
         return entries
 
     async def _ranked(
-        self,
-        definition: IndexDefinition,
-        content: Content,
-        timestamp: Timestamp,
-        query: IndexQuery,
-        keep: Callable[[int], None],
+        self, definition: IndexDefinition, searcher: _Searcher, query: IndexQuery
     ) -> AsyncGenerator[Hits, None]:
         """Yield all hits in pages. When they are used up, search again for more."""
-        structure, workers = content.structure, self._context.searches.workers
-        extra = await self._own_entries(definition, content)
-        is_visible = content.rows.visible_without(timestamp, self._changed)
-        parsed = _parsed(content, query)
-        most = len(is_visible) + len(extra)
+        extra = await self._own_entries(definition, searcher)
+        most = searcher.begin(self._changed) + len(extra)
+        parsed = _parsed(searcher, query)
         wanted = min(_first_count(query), most)
         seen, ceiling = EMPTY, np.inf
         while wanted:
-            cost_us = structure.cost(parsed, wanted) + _EXTRA_US * len(extra)
-            search = partial(structure.search, parsed, wanted, is_visible, extra)
-            keep(working_bytes := structure.working_bytes(parsed, wanted))
-            hits = await workers.search(search, cost_us)
-            keep(_HIT_BYTES * len(hits.rows) - working_bytes)
+            hits = await searcher.best(parsed, wanted, extra)
             new = hits
             if len(seen):
                 # Concurrent changes may have shifted the scores, which must keep descending.
@@ -159,10 +168,10 @@ class IndexSearch:
                 return
             seen, wanted = np.concatenate([seen, new.rows]), min(wanted * GROWTH, most)
 
-    async def _resolved(self, content: Content, hits: Hits, query: IndexQuery) -> _Page:
+    async def _resolved(self, searcher: _Searcher, hits: Hits, query: IndexQuery) -> _Page:
         """Return the elements of hits, without those that the transaction has superseded."""
         rows = hits.rows.tolist()
-        stored = {row: content.rows.identity(row) for row in rows if row >= 0}
+        stored = {row: searcher.identity(row) for row in rows if row >= 0}
         stored = {row: it for row, it in stored.items() if it not in self._changed}
         elements: dict[int, Element] = {row: self._own[~row] for row in rows if row < 0}
         if query.of == "nodes":
@@ -181,9 +190,9 @@ def _first_count(query: IndexQuery) -> int:
     return query.skip + limit if limit else 0
 
 
-def _parsed(content: Content, query: IndexQuery) -> Any:
+def _parsed(searcher: _Searcher, query: IndexQuery) -> Any:
     try:
-        return content.structure.parse(query.query, query.analyzer)
+        return searcher.structure.parse(query.query, query.analyzer)
     except InvalidRequest as error:
         raise ProcedureCallFailed(error.detail) from None
 

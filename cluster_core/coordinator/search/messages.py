@@ -1,0 +1,47 @@
+"""The RPC by which a sharded search asks a server about some partitions.
+
+It imports no search library, because every database registers its handler when it is opened.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from cluster_core.common.deadlines import Milliseconds
+from cluster_core.common.types import Partition
+from cluster_core.replication.methods import Method
+from cluster_core.scan.host import ReadPoint
+
+__all__ = ["SEARCH", "SearchAnswer", "SearchRequest"]
+
+_Count = Annotated[int, msgspec.Meta(ge=0)]
+
+
+class SearchRequest(msgspec.Struct, array_like=True, frozen=True):
+    """Asks for the best ``limit`` hits, or with a limit of 0 for the query's statistics."""
+
+    index: int
+    point: ReadPoint
+    partitions: list[Partition]
+    query: str | list[float]
+    analyzer: str | None
+    hidden: list[bytes]
+    """The identities of the entities that the transaction has changed."""
+    limit: _Count
+    totals: list[_Count]
+    """The statistics of the whole index."""
+    timeout_ms: Milliseconds
+
+
+class SearchAnswer(msgspec.Struct, array_like=True, frozen=True):
+    partitions: list[Partition]
+    """Those of the requested partitions that the server's index has. It answers for them only."""
+    counts: list[_Count] = []
+    identities: bytes = b""
+    """Those of the hits, concatenated."""
+    scores: list[float] = []
+
+
+SEARCH: Final = Method("search", SearchRequest, SearchAnswer, cancellable=True, read_only=True)

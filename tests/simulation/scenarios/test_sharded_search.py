@@ -1,0 +1,354 @@
+"""Tests of sharded search on clusters with more servers than replicas."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from cluster_core.common.deadlines import within
+from cluster_core.coordinator import sharding
+from cluster_core.coordinator.search import local_index, sharded
+from cluster_core.coordinator.search.indexes import SearchIndexes
+from cluster_core.coordinator.search.local_index import LocalIndex
+from cluster_core.coordinator.search.local_searcher import LocalSearcher
+from cluster_core.coordinator.statements.writes import cid_assignment
+from cluster_core.cypher.errors import ProcedureCallFailed
+from cluster_core.errors import KotobaError, Terminated, TooLarge, Unavailable
+from cluster_core.search import vector_space
+from cluster_core.search.text import structure as text_structure
+from cluster_core.search.vector_graph import Graph
+from tests.simulation.clients.search import INDEXES
+from tests.simulation.runs import run
+from tests.simulation.schedules import search as schedules
+from tests.simulation.schedules.search import SAVED_S, builds, cypher, play_searched, restart
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, held, named, settle, table_of
+
+pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.full]
+
+CONFIG = replace(IDLE, partition_count=6)
+WORDS = [f"w{rank}" for rank in range(30)]
+TEXTS = ["w0", "w1 w7 w20", '"w0 w1"~2', "+w2 -w3 w1*", "w11~1^3 w4", "/w2./", "absent", "*:*"]
+REPLACED_S = local_index.REPLACE_AFTER_S + 2 * SAVED_S
+NEAR = "CALL db.index.vector.queryNodes('near', $k, $v) YIELD node, score RETURN node.x, score"
+RUNNING = (
+    "SHOW TRANSACTIONS YIELD transactionId, currentQuery "
+    "WHERE currentQuery STARTS WITH 'CALL' RETURN transactionId"
+)
+OWN_WRITES = (
+    "MATCH (a:Doc {x: 1}), (b:Doc {x: 2}) SET a.text = 'w0 w0 new' DETACH DELETE b "
+    "CREATE (:Doc {x: -1, text: 'w1 w0'})"
+)
+
+
+@pytest.fixture
+def forced(monkeypatch):
+    monkeypatch.setattr(sharding, "FORCED", True)
+
+
+async def filled(world, count=60, dimensions=3, names=INDEXES, *, is_spread=True):
+    """Create documents that cite themselves, and indexes. Return the vectors."""
+    await settle(world, AT_HOME_S)
+    node, rng = world.nodes[0], random.Random(0)
+    await node.ask(
+        lambda it: it.node.rebalancer.change(paused=True, leader_zones=None, deadline=within(5))
+    )
+    vectors = np.random.default_rng(0).normal(size=(count, dimensions))
+    weights = [1 / rank for rank in range(1, len(WORDS) + 1)]
+    rows = [
+        {"x": x, "v": v, "text": " ".join(rng.choices(WORDS, weights, k=rng.randint(1, 30)))}
+        for x, v in enumerate(vectors.tolist())
+    ]
+    create = "UNWIND $rows AS row CREATE (d:Doc) SET d = row"
+    if "quotes" in names:
+        create += " CREATE (d)-[r:CITES]->(d) SET r = row"
+    with pytest.MonkeyPatch.context() as patch:
+        if is_spread:
+            patch.setattr(cid_assignment, "COLOCATED_MAX", 0)
+        await cypher(node, create, parameters={"rows": rows})
+    for name in names:
+        await cypher(node, INDEXES[name])
+    await asyncio.sleep(SAVED_S)
+    return vectors
+
+
+def matching(noun="node", options="{}"):
+    name = "words" if noun == "node" else "quotes"
+    call = f"CALL db.index.fulltext.query{noun.title()}s('{name}', $text, {options})"
+    return f"{call} YIELD {noun}, score RETURN {noun}.x, score"
+
+
+def ranked(rows):
+    """Return the hits in an order that does not depend on ties."""
+    scores = [score for _, score in rows]
+    assert scores == sorted(scores, reverse=True)
+    return sorted(rows)
+
+
+async def hits(node, statement=None, *, how=(), **parameters):
+    parameters = parameters or {"text": "w0 w3"}
+    result = await cypher(node, statement or matching(), parameters=parameters, **dict(how))
+    return ranked(result.rows)
+
+
+async def after_own_writes(cluster):
+    transaction = cluster.begin_cypher()
+    await transaction.run(OWN_WRITES)
+    result = await transaction.run(matching(), {"text": "w0 w1 new"})
+    transaction.rollback()
+    return ranked(result.rows)
+
+
+async def answers(node):
+    found = [await hits(node, matching(), text=text) for text in TEXTS]
+    found.append(await hits(node, matching("relationship"), text=TEXTS[1]))
+    found.append(await hits(node, matching(options="{skip: 2, limit: 3}"), text=TEXTS[1]))
+    found.append(await hits(node, NEAR, k=7, v=[0, 0.5, 1]))
+    found.append(await hits(node, NEAR, k=2**62, v=[1, 1, 1]))
+    found.append(await node.ask(after_own_writes))
+    found.append((await node.ask(lambda it: it.search("words", text="w5 w9", limit=3))).hits)
+    return found
+
+
+def contents(node):
+    return [index.current for index in node.cluster.node.default.searches.local.values()]
+
+
+def own_partitions(node):
+    groups = node.world.groups[1:]
+    return {group - 1 for group in groups if node.name in table_of(node, group).nodes}
+
+
+def follows_its_replicas(node):
+    return all(it is not None and it.held == own_partitions(node) for it in contents(node))
+
+
+async def move_all_replicas(world, partition):
+    """Move a partition to the servers that have no replica of it."""
+    node = world.nodes[0]
+    others = [it.name for it in world.nodes if partition not in own_partitions(it)]
+    await node.ask(lambda cluster: cluster.change_replicas(partition, others))
+
+    def has_moved():
+        tables = [table_of(it, partition + 1) for it in world.nodes]
+        return all(set(table.members.values()) == set(others) for table in tables)
+
+    await world.until(has_moved, 20, "the move")
+
+
+def test_scores_equal_the_unsharded_ones_for_any_placement(monkeypatch):
+    async def scenario(world):
+        await filled(world)
+        first, second, *_, last = world.nodes
+        expected = await answers(first)
+        assert len(expected[0]) > 2 * 16, "it takes a second page"
+        monkeypatch.setattr(sharding, "FORCED", True)
+        await asyncio.sleep(REPLACED_S)
+        assert all(map(follows_its_replicas, world.nodes))
+        for name in range(len(INDEXES)):
+            assert sum(contents(node)[name].rows.live_count for node in world.nodes) == 3 * 60
+        assert all(0 < contents(node)[0].rows.live_count < 60 for node in world.nodes)
+        assert await answers(first) == expected
+        await move_all_replicas(world, 0)
+        assert await answers(second) == expected
+        await last.crash()
+        assert await answers(first) == expected
+
+    monkeypatch.setattr(text_structure, "ALIGN_CHARACTERS", 100)
+    monkeypatch.setattr(text_structure, "MIN_BACKLOG", 1)
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+def test_the_graphs_of_the_holders_find_the_nearest_vectors(forced, monkeypatch):
+    async def scenario(world):
+        vectors, found = await filled(world, 1_500, 16, ["near"]), 0
+        for query in np.random.default_rng(1).normal(size=(20, 16)):
+            nearest = np.argsort(((vectors - query) ** 2).sum(axis=1))[:10]
+            rows = await hits(world.nodes[0], NEAR, k=10, v=query.tolist())
+            found += len({x for x, _ in rows} & set(nearest.tolist()))
+        assert len(searched) >= 20 * 3
+        assert found >= 0.95 * 200
+
+    searched, nearest = [], Graph.nearest
+    monkeypatch.setattr(vector_space, "_GRAPH_FROM_US", -1)
+    monkeypatch.setattr(Graph, "cost", lambda *_: 0)
+    monkeypatch.setattr(Graph, "nearest", lambda *it: searched.append(1) or nearest(*it))
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+@pytest.mark.parametrize("step", ["counts", "best"])
+@pytest.mark.parametrize("fault", ["death", "pause", "move"])
+def test_a_search_outlasts_a_fault_in_either_round(forced, step, fault):
+    async def scenario(world):
+        await filled(world, names=["words"])
+        node, expected = world.nodes[0], await hits(world.nodes[0])
+        holders = node.cluster.node.default.sharding.holders(world.partitions)
+        victim = named(world, max(holders))
+        with held(LocalSearcher, step) as calls:
+            search = asyncio.create_task(hits(node, how={"timeout_ms": 30_000}))
+            await world.until(lambda: len(calls) == len(holders), 1, "all holders are asked")
+            if fault == "death":
+                await victim.crash()
+            elif fault == "move":
+                await move_all_replicas(world, holders[victim.name][0])
+            assert not search.done()
+        if fault == "pause":
+            await victim.pause(10)
+            assert search.done()
+        assert await search == expected
+
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+def test_old_content_serves_while_its_replacement_is_built_and_a_new_holder_is_awaited(forced):
+    async def scenario(world):
+        await filled(world, names=["words"])
+        node, expected = world.nodes[0], await hits(world.nodes[0])
+        with held(LocalIndex, "_built") as calls:
+            source, *_ = (it for it in world.nodes if 0 in own_partitions(it))
+            target, *_ = (it for it in world.nodes if 0 not in own_partitions(it))
+            await node.ask(lambda it: it.move_partition(0, source.name, target.name))
+            await world.until(lambda: len(calls) == 2, 20, "two replacements")
+            assert await hits(node) == expected
+            await node.ask(lambda it: it.move_partition(0, target.name, source.name))
+            await asyncio.sleep(SAVED_S)
+            await move_all_replicas(world, 0)
+            with pytest.raises(KotobaError, match=r"time|not yet indexed"):
+                await hits(node, how={"timeout_ms": 500})
+            search = asyncio.create_task(hits(node, how={"timeout_ms": 30_000}))
+        assert await search == expected
+        await world.until(lambda: all(map(follows_its_replicas, world.nodes)), 30, "replacement")
+
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+def test_holders_stop_when_the_statement_ends_and_a_drop_ends_the_wait_for_them(forced):
+    async def scenario(world):
+        await filled(world, names=["words"])
+        node, other, *_ = world.nodes
+        with held(LocalSearcher, "best") as calls:
+            search = asyncio.create_task(hits(node, how={"timeout_ms": 30_000}))
+            await world.until(lambda: len(calls) == 6, 1, "all holders are asked")
+            (running,) = (await cypher(node, RUNNING)).rows
+            await cypher(node, "TERMINATE TRANSACTIONS $ids", parameters={"ids": running})
+            with pytest.raises(Terminated):
+                await search
+            rows = [contents(it)[0].rows for it in world.nodes]
+            await world.until(lambda: not any(it._readers for it in rows), 0.5, "no row is pinned")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(SearchIndexes, "by_id", refuse)
+            search = asyncio.create_task(hits(node, how={"timeout_ms": 30_000}))
+            await asyncio.sleep(SAVED_S)
+            await cypher(other, "DROP INDEX words")
+            await world.until(search.done, 5, "the search ends")
+        with pytest.raises((Unavailable, ProcedureCallFailed), match=r"closed|no such"):
+            await search
+
+    def refuse(*_):
+        raise Unavailable("not yet")
+
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+def test_an_answer_with_too_many_hits_is_refused(forced, monkeypatch):
+    async def scenario(world):
+        await filled(world, names=["near"])
+        assert len(await hits(world.nodes[0], NEAR, k=3, v=[0, 0, 0])) == 3
+        with pytest.raises(TooLarge, match="at most 3 hits"):
+            await hits(world.nodes[0], NEAR, k=60, v=[0, 0, 0])
+
+    monkeypatch.setattr(sharded, "ANSWER_HITS_MAX", 3)
+    play_searched(scenario, 0, nodes=4, config=CONFIG)
+
+
+def test_a_second_database_is_searched_through_a_server_without_a_replica_of_it(forced):
+    async def scenario(world):
+        world.use_tenant(1)
+        await settle(world, AT_HOME_S)
+        await world.create_tenant()
+        await cypher(world.nodes[0], "UNWIND [1, 2] AS x CREATE (:Doc {v: [x]})")
+        await cypher(world.nodes[0], INDEXES["near"])
+        assert [await schedules.searched(node) for node in world.nodes] == [[1, 2]] * 5
+
+    play_searched(scenario, 0, nodes=5)
+
+
+def limited(bytes_max):
+    return replace(CONFIG, storage=replace(IDLE.storage, search_index_bytes_max=bytes_max))
+
+
+def test_an_index_beyond_the_budget_is_sharded_until_it_has_shrunk():
+    async def scenario(world):
+        vectors = await filled(world, 150, 1_000, ["near"])
+        node, query = world.nodes[0], vectors[5].tolist()
+        assert await hits(node, NEAR, k=1, v=query) == [[5, 1.0]]
+        assert all(map(follows_its_replicas, world.nodes))
+        assert (await cypher(node, "SHOW INDEXES YIELD state")).rows == [["ONLINE"]]
+        await asyncio.sleep(SAVED_S)
+        await node.crash()
+        await restart(world, node)
+        await asyncio.sleep(REPLACED_S)
+        assert (follows_its_replicas(node), builds(node)) == (True, 0)
+
+        await cypher(node, "MATCH (d:Doc) WHERE d.x > 9 DELETE d")
+        await cypher(node, "DROP INDEX near")
+        await cypher(node, INDEXES["near"])
+        await asyncio.sleep(2 * REPLACED_S)
+        assert [it.held for node in world.nodes for it in contents(node)] == [None] * 6
+        assert await hits(node, NEAR, k=1, v=query) == [[5, 1.0]]
+
+    play_searched(scenario, 0, nodes=6, config=limited(550_000))
+
+
+def test_a_server_with_empty_partitions_does_not_try_the_whole_index_again():
+    async def scenario(world):
+        await filled(world, 30, 1_000, ["near"], is_spread=False)
+        node = next(it for it in world.nodes if contents(it)[0])
+        (content,) = contents(node)
+        assert (content.held, content.rows.count) == (own_partitions(node), 0)
+        await asyncio.sleep(2 * REPLACED_S)
+        assert contents(node) == [content]
+
+    play_searched(scenario, 0, nodes=6, config=limited(50_000))
+
+
+def test_a_search_fails_if_no_replica_has_room_for_its_share():
+    async def scenario(world):
+        vectors = await filled(world, 60, 1_000, ["near"])
+        with pytest.raises(TooLarge, match="search_index_bytes_max"):
+            await hits(world.nodes[0], NEAR, k=1, v=vectors[0].tolist())
+
+    play_searched(scenario, 0, nodes=6, config=limited(20_000))
+
+
+def test_a_whole_index_answers_for_the_partitions_of_a_server_that_is_sharded(monkeypatch):
+    async def scenario(world):
+        await filled(world, names=["words"])
+        node, other, *_ = world.nodes
+        expected = await hits(node)
+        node.cluster.node.default.sharding.weigh("columns", 2, 1)
+        await asyncio.sleep(REPLACED_S)
+        assert (follows_its_replicas(node), contents(other)[0].held) == (True, None)
+        assert [await hits(it) for it in (node, other, node)] == [expected] * 3
+
+    monkeypatch.setattr(text_structure, "ALIGN_CHARACTERS", 100)
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        schedules.search_after_each_change,
+        schedules.search_own_writes,
+        schedules.write_after_a_search,
+    ],
+)
+def test_the_rules_of_visibility_hold(forced, schedule):
+    play_searched(schedule, 0, nodes=5)
+
+
+def test_searches_agree_with_scans_whatever_fails(forced):
+    assert run(1, nodes=5, seconds=2, clients=1, bank_clients=0, search_clients=3).searches > 5
