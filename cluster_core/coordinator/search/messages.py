@@ -13,6 +13,7 @@ from cluster_core.common.deadlines import Milliseconds
 from cluster_core.common.types import Partition
 from cluster_core.replication.methods import Method
 from cluster_core.scan.host import ReadPoint
+from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["SEARCH", "SearchAnswer", "SearchRequest"]
 
@@ -33,6 +34,10 @@ class SearchRequest(msgspec.Struct, array_like=True, frozen=True):
     totals: list[_Count]
     """The statistics of the whole index."""
     timeout_ms: Milliseconds
+
+    def __post_init__(self) -> None:
+        if not 0 <= self.point.timestamp < TIMESTAMP_MAX:
+            raise ValueError("the timestamp is out of range")
 
 
 class SearchAnswer(msgspec.Struct, array_like=True, frozen=True):

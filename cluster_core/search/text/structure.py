@@ -218,6 +218,8 @@ class TextStructure:
     ) -> Hits:
         if limit == 0:
             return Hits(EMPTY, np.zeros(0))
+        if totals and len(totals) != 2 * len(self._properties) + len(query.terms):
+            raise InvalidRequest("The statistics are those of another full-text query.")
         (reader, end), visible = self._indexed, is_visible.data
         weights = weights_of(query.terms, totals or self.counts(query, is_visible, extra, spend))
         recent = list(compress(range(end, len(self._entries)), visible[end:]))
