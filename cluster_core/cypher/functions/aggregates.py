@@ -1,4 +1,8 @@
-"""Aggregate functions and their accumulators. All of them ignore null."""
+"""Aggregate functions and their accumulators. All of them ignore null.
+
+A distributed statement aggregates in two phases (:data:`PHASES`): each piece computes a partial
+state, and the coordinator merges the states.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,7 @@ import math
 import operator
 from array import array
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from itertools import filterfalse
 from typing import Any, Final
@@ -21,7 +26,7 @@ from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.graph.model.temporal import Duration
 
-__all__ = ["TABLE"]
+__all__ = ["PHASES", "PHASE_AGGREGATES", "TABLE"]
 
 _SORTED_MAX: Final = 5_000
 """A percentile of more numbers is found by selection, in linear time."""
@@ -72,6 +77,14 @@ class _Sum(Accumulator):
         """Add the sum of ``count`` numbers."""
         self.add(total)
         self._count += count - 1
+
+    def state(self) -> list[Datum]:
+        """An integer total may exceed 64 bits, so it is written as text."""
+        return [str(self._total) if type(self._total) is int else self._total, self._count]
+
+    def merge(self, total: Datum, count: int) -> None:
+        if count:
+            self.add_total(int(total) if type(total) is str else total, count)
 
     def result(self) -> Datum:
         return integer(self._total) if type(self._total) is int else self._total
@@ -154,13 +167,20 @@ class _Deviation(Accumulator):
             self._squares += distance * (value - self._mean)
 
     def add_all(self, values: list[Datum], /, *_: Datum) -> None:
-        """Merge the mean and the squared distances of ``values`` (Chan et al., 1979)."""
         _number(values[0])
-        count, total = len(values), self._count + len(values)
-        mean = sum(values) / count
-        spread, distance = math.dist(values, [mean] * count), mean - self._mean
-        self._squares += spread * spread + distance * distance * self._count * count / total
-        self._count, self._mean = total, self._mean + distance * count / total
+        mean = sum(values) / len(values)
+        spread = math.dist(values, [mean] * len(values))
+        self.merge(len(values), mean, spread * spread)
+
+    def state(self) -> list[Datum]:
+        return [self._count, self._mean, self._squares]
+
+    def merge(self, count: int, mean: float, squares: float) -> None:
+        """Add the mean and the squared distances of ``count`` values (Chan et al., 1979)."""
+        if count:
+            total, distance = self._count + count, mean - self._mean
+            self._squares += squares + distance * distance * self._count * count / total
+            self._count, self._mean = total, self._mean + distance * count / total
 
     def result(self) -> float:
         if self._count < 2:
@@ -206,6 +226,35 @@ class _Percentile(Accumulator):
         return 2 + len(self._numbers) // 4
 
 
+class _PartialSum(_Sum):
+    __slots__ = ()
+
+    def result(self) -> Datum:
+        return self.state()
+
+
+class _PartialDeviation(_Deviation):
+    __slots__ = ()
+
+    def result(self) -> Datum:
+        return self.state()
+
+
+class _Merged(Accumulator):
+    """The second phase of an aggregate: its values are partial states."""
+
+    __slots__ = ("_whole",)
+
+    def __init__(self, start: Callable[[], Any]) -> None:
+        self._whole = start()
+
+    def add(self, value: Datum, /, *_: Datum) -> None:
+        self._whole.merge(*value)
+
+    def result(self) -> Datum:
+        return self._whole.result()
+
+
 def _ranked(numbers: list[float], rounded: NDArray[np.float64], rank: int) -> float:
     """Return the number that a stable sort puts at ``rank``. NaN is last."""
     if math.isnan(near := np.partition(rounded, rank)[rank]):
@@ -246,3 +295,28 @@ TABLE: Final = (
         )
     ),
 )
+
+PHASES: Final = {
+    "count": ("count", "sum"),
+    "min": ("min", "min"),
+    "max": ("max", "max"),
+    "sum": ("partial sum", "merged sum"),
+    "avg": ("partial sum", "merged avg"),
+    "stdev": ("partial stdev", "merged stdev"),
+    "stdevp": ("partial stdev", "merged stdevp"),
+}
+"""The two phases of each aggregate whose state does not grow with its input."""
+
+PHASE_AGGREGATES: Final = {
+    aggregate.name: aggregate
+    for aggregate in (
+        Aggregate("partial sum", (_SUMMED,), Kind.LIST, start=_PartialSum),
+        Aggregate("partial stdev", (_N,), Kind.LIST, start=partial(_PartialDeviation, 0)),
+        *(
+            replace(whole, name=f"merged {whole.name.lower()}", start=partial(_Merged, whole.start))
+            for whole in TABLE
+            if whole.name in ("sum", "avg", "stDev", "stDevP")
+        ),
+    )
+}
+"""The phases that are not Cypher's own aggregates. No statement can name them."""

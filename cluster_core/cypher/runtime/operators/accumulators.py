@@ -323,6 +323,8 @@ class _Sums(_Numeric):
         accumulator.add_total(value, count)
 
     def _finished(self, values: Array, counts: Array) -> Vector | None:
+        if self._function.name == "partial sum":
+            return None
         is_integral = values.dtype.kind == "i"
         if self._function.name == "sum":  # the sum of no floats is the integer 0
             return Numbers(values) if is_integral or counts.all() else None
@@ -429,6 +431,7 @@ class _Collections(_Accumulators):
 _STATES: Final = {
     "sum": _Sums,
     "avg": _Sums,
+    "partial sum": _Sums,
     "min": _Extremes,
     "max": _Extremes,
     "collect": _Collections,
