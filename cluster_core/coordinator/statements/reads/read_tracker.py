@@ -12,6 +12,8 @@ from functools import lru_cache
 from itertools import chain, islice
 from typing import Final
 
+import msgspec
+
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
     ID_BYTES,
@@ -30,7 +32,7 @@ from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Direction, Where
 from cluster_core.scan.ranges import bounds_of, covering
 from cluster_core.storage import keys
 
-__all__ = ["ReadTracker"]
+__all__ = ["ReadTracker", "TrackedReads"]
 
 LISTED_MAX: Final = 20_000
 """Limit on each of vertices with unique keys, edges and adjacency lists in the read set of a small
@@ -54,6 +56,16 @@ _PREFIX_TABLES_MAX: Final = 2_048
 """Two for each database."""
 
 
+class TrackedReads(msgspec.Struct, array_like=True, frozen=True):
+    """The reads of a fragment, on their way to the tracker of its statement."""
+
+    predicates: list[PredicateRead]
+    vertices: list[bytes]
+    edges: list[bytes]
+    lists: list[bytes]
+    list_labels: list[str | None]
+
+
 class _Keys:
     """A set of keys, by the prefix of their group."""
 
@@ -72,6 +84,9 @@ class _Keys:
                 known[key] = None
                 count += 1
         self.count += count
+
+    def listed(self) -> list[bytes]:
+        return list(chain.from_iterable(self.by_group.values()))
 
 
 class ReadTracker:
@@ -169,9 +184,10 @@ class ReadTracker:
 
     def search(self, kind: int, labels: tuple[str, ...], where: Where | None) -> None:
         """Record a scan as a predicate read."""
-        if self._covers_all(kind):
-            return
-        ranges = dict(islice(_ranges_of(where), PREDICATE_TERMS_MAX))
+        if not self._covers_all(kind):
+            self._add_predicate(kind, labels, dict(islice(_ranges_of(where), PREDICATE_TERMS_MAX)))
+
+    def _add_predicate(self, kind: int, labels: tuple[str, ...], ranges: dict[str, Ranges]) -> None:
         known = self._predicates.setdefault((kind, labels[:PREDICATE_TERMS_MAX], tuple(ranges)), {})
         for name, wanted in ranges.items():
             known[name] = covering([*known.get(name, ()), *wanted])
@@ -182,9 +198,8 @@ class ReadTracker:
         """Replace the point reads by predicate reads of their labels, if all are known."""
         entries = self._entries[kind]
         if not entries.unknown:
-            listed = chain.from_iterable(entries.by_group.values())
             self._entries[kind] = _Keys()
-            self._entries[kind].add([key for key in listed if not keys.is_entity(key)])
+            self._entries[kind].add([key for key in entries.listed() if not keys.is_entity(key)])
             for labels in sorted(entries.label_sets):
                 self.search(kind, labels, None)
 
@@ -203,12 +218,28 @@ class ReadTracker:
     def _group(self, vertex: Name) -> GroupId:
         return self._partitions.group_of(vertex)
 
-    def read_set(self, since: Timestamp, changes: int = 0) -> list[tuple[Partition, ReadSet]]:
-        """Return the read set of each partition, for a commit of so many ``changes`` as write sets.
+    def exported(self, listed_max: int) -> TrackedReads:
+        """Return the reads for :meth:`merge`, with at most ``listed_max`` keys of each kind."""
+        predicates = self._bounded(listed_max)
+        vertices, edges = (self._entries[kind].listed() for kind in (VERTEX, EDGE))
+        return TrackedReads(predicates, vertices, edges, self._lists.listed(), [*self._list_labels])
 
-        A predicate read applies to all partitions.
-        """
-        most = max(LISTED_MAX, LISTED_PER_CHANGE * changes)
+    def merge(self, reads: TrackedReads) -> None:
+        """Record what another server has read for this transaction."""
+        for read in reads.predicates:
+            if not self._covers_all(read.kind):
+                self._add_predicate(read.kind, tuple(read.labels), read.ranges)
+        for kind, user_keys in ((VERTEX, reads.vertices), (EDGE, reads.edges)):
+            self._entries[kind].unknown += len(user_keys)
+            self._enter(kind, user_keys)
+        if not self._covers_all(EDGE):
+            self._list_labels |= dict.fromkeys(reads.list_labels)
+            self._lists.add(reads.lists)
+            if self._lists.count > TRACKED_MAX:
+                self.widen()
+
+    def _bounded(self, most: int) -> list[PredicateRead]:
+        """Widen the reads to ``most`` keys of each kind, and return the predicate reads."""
         for kind in (VERTEX, EDGE):
             if self._entries[kind].count > most:
                 self._widen_entities(kind)
@@ -218,10 +249,17 @@ class ReadTracker:
             self.widen()
         while self._deferred:
             self._deferred.pop(0)(most)
-        predicates = [
+        return [
             PredicateRead(kind, labels, ranges if _size_of(ranges) <= PREDICATE_BYTES_MAX else {})
             for (kind, labels, _), ranges in self._predicates.items()
         ]
+
+    def read_set(self, since: Timestamp, changes: int = 0) -> list[tuple[Partition, ReadSet]]:
+        """Return the read set of each partition, for a commit of so many ``changes`` as write sets.
+
+        A predicate read applies to all partitions.
+        """
+        predicates = self._bounded(max(LISTED_MAX, LISTED_PER_CHANGE * changes))
         found: dict[Partition, ReadSet] = {}
 
         def of(partition: Partition) -> ReadSet:
