@@ -3,6 +3,7 @@
 A statement is parsed and bound once, cached by its database and text, and planned again when the
 statistics change. It has two plans: one reads the store, and its estimated cost decides whether and
 how long the statement waits for the column cache; the other reads the cache, up to the first write.
+On a sharded cache, that plan may start by sending a fragment to other servers, which plan it again.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from collections import OrderedDict
 from collections.abc import AsyncGenerator, Callable, Hashable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
-from functools import partial
+from functools import cached_property, partial
 from typing import Final, TypeVar, cast
 
 from msgspec.structs import replace
@@ -28,15 +29,23 @@ from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.binder.review import review
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
-from cluster_core.cypher.explain import explained
+from cluster_core.cypher.explain import encoded_steps, explained
+from cluster_core.cypher.fragments import (
+    Failure,
+    FragmentAnswer,
+    FragmentRequest,
+    decode_parameters,
+)
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.parser import parse
-from cluster_core.cypher.planner.queries import Plan, plan_statement
+from cluster_core.cypher.planner.fragments import Split, split_of
+from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
+from cluster_core.cypher.runtime.cached.fragments import answer_of
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.pipeline import flow
@@ -45,9 +54,9 @@ from cluster_core.cypher.schema import SchemaProgram
 from cluster_core.cypher.statements import Access, Program, Table
 from cluster_core.cypher.store import GraphStatistics, Store
 from cluster_core.cypher.values import Datum
-from cluster_core.errors import TooLarge
+from cluster_core.errors import InvalidRequest, TooLarge
 
-__all__ = ["prepare", "review_of"]
+__all__ = ["prepare", "review_of", "run_fragment"]
 
 T = TypeVar("T")
 
@@ -90,6 +99,27 @@ def _require_short(text: str, limits: LimitConfig) -> None:
     if len(text) > (most := limits.cypher_characters_max):
         detail = f"a statement may have at most {most} characters: send data as parameters"
         raise TooLarge.beyond("cypher_characters_max", most, detail)
+
+
+async def run_fragment(
+    request: FragmentRequest,
+    store: Store,
+    functions: FunctionContext,
+    governor: ResourceGovernor,
+    limits: LimitConfig,
+) -> FragmentAnswer:
+    """Run a piece for the coordinator of a statement. Raises CacheFailed without the cache."""
+    program = await prepare(request.text, limits, functions.database)
+    if not isinstance(program, _QueryProgram):
+        raise InvalidRequest("only a query has a fragment")
+    parameters = decode_parameters(request.parameters)
+    run = ExecutionContext(store, parameters, functions, governor, limits)
+    try:
+        return await program.run_piece(request, run)
+    except CypherError as error:
+        return FragmentAnswer(Failure.of(error))
+    finally:
+        run.close()
 
 
 def review_of(program: Program) -> Review:
@@ -143,7 +173,7 @@ class _QueryProgram:
         self.review = review(query, self._info, text)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
-        """The latest plan for the cache, and for the store with each level of statistics."""
+        """The latest plans: for the cache, for the store by level of statistics, and by anchor."""
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
         self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
         self.reads_files = self._info.reads_files and mode != "explain"
@@ -181,11 +211,13 @@ class _QueryProgram:
             stats = await self._statistics(store)
             plan = await self._plan(stats)
             if await self._cost_for_cache(store, stats, plan) is not None:
-                plan = await self._cached_plan(store, stats)
+                split = self._split if store.is_sharded else None
+                plan = await self._cached_plan(store, stats, split)
+            servers = store.fragment_servers().preferred() if plan.is_distributed else ()
             return Table(
                 columns=columns,
                 rows=[],
-                plan=explained(plan.pipeline, columns),
+                plan=explained(plan.pipeline, columns, servers=servers),
                 explained_access="write" if self._query.writes else "read",
             )
         self._require(parameters)
@@ -202,7 +234,10 @@ class _QueryProgram:
             budget = view.generation.file.budget
             view.limit_batches(run.batch_rows)
             run.store = cast("Store", CachedStore(store, view))
-            cached_plan = await self._cached_plan(store, stats)
+            split = None
+            if view.generation.held is not None:
+                split, run.store_cost = self._split, cost or 0.0
+            cached_plan = await self._cached_plan(store, stats, split)
             try:
                 return await self._first_part(cached_plan, run, columns, stream=stream)
             except CacheFailed:
@@ -211,6 +246,32 @@ class _QueryProgram:
                 budget.count_fallback()
                 run = start()
         return await self._first_part(plan, run, columns, stream=stream)
+
+    @cached_property
+    def _split(self) -> Split | None:
+        return split_of(self._query, self._info)
+
+    async def run_piece(self, request: FragmentRequest, run: ExecutionContext) -> FragmentAnswer:
+        store, split = run.store, self._split
+        if split is None or request.anchor not in split.candidates:
+            raise InvalidRequest("the statement has no such fragment")
+        self._require(run.parameters)
+        stats = await store.graph_stats(self._labels, self._types)
+        stats = stats._replace(cached=store.cache_statistics())
+        planned = self._planned.get(request.anchor)
+        if planned is None or planned[0] != stats:
+            arguments = self._query, self._info, self.text, stats, split, request.anchor
+            planned = await self._replan(request.anchor, stats, partial(plan_fragment, *arguments))
+        plan = planned[1]
+        if (view := await store.columns(request.cost, plan.properties, run.spend)) is None:
+            raise NoRoom("the column cache is not ready")
+        view.limit_batches(run.batch_rows)
+        run.view, run.store = view, cast("Store", CachedStore(store, view))
+        run.piece, run.profile = request.piece, {} if request.is_profiled else None
+        answer = await answer_of(plan.pipeline, run, plan.width, split.outputs, request.bytes_max)
+        if run.profile is not None:
+            answer = replace(answer, plan=encoded_steps(plan.pipeline, run.profile, view.gathered))
+        return replace(answer, scanned=store.scanned)
 
     async def _first_part(
         self, plan: Plan, run: ExecutionContext, columns: list[str], *, stream: bool
@@ -230,12 +291,15 @@ class _QueryProgram:
         run.profile = {} if self._mode == "profile" else None
         slots = list(self._query.columns.values())
         result = ResultBuffer(run, len(slots), may_be_cut=self.access == "read")
+        gathered = None if run.view is None else run.view.gathered
 
         def part(*, has_more: bool) -> Table:
             rows, size = result.take()
             steps = None
             if run.profile is not None:
-                steps = explained(plan.pipeline, columns, run.profile, result.taken)
+                steps = explained(
+                    plan.pipeline, columns, run.profile, result.taken, gathered=gathered
+                )
             return Table(
                 columns=columns,
                 rows=rows,
@@ -297,18 +361,29 @@ class _QueryProgram:
                 plan = await self._plan(await store.graph_stats(self._labels, self._types))
         return plan.cost if store.wants_cached_prefix(plan.cost) else None
 
-    async def _cached_plan(self, store: Store, stats: GraphStatistics | None) -> Plan:
+    async def _cached_plan(
+        self, store: Store, stats: GraphStatistics | None, split: Split | None
+    ) -> Plan:
         stats = stats or await store.graph_stats(self._labels, self._types)
-        return await self._plan(stats._replace(cached=store.cache_statistics()), cached=True)
+        stats = stats._replace(cached=store.cache_statistics())
+        return await self._plan(stats, cached=True, split=split)
 
-    async def _plan(self, stats: GraphStatistics | None, *, cached: bool = False) -> Plan:
+    async def _plan(
+        self, stats: GraphStatistics | None, *, cached: bool = False, split: Split | None = None
+    ) -> Plan:
         """Return a plan. It depends only on the text and the statistics, not on earlier runs."""
-        planned = self._planned.get(key := (cached, stats and bool(stats.nodes)))
+        planned = self._planned.get(key := (cached, split is None, stats and bool(stats.nodes)))
         if planned is None or planned[0] != stats:
-            work = partial(plan_statement, self._query, self._info, self.text, stats, cached=cached)
-            characters = len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs
-            planned = self._planned[key] = stats, await _in_thread_if_long(characters, work)
+            work = partial(plan_statement, self._query, self._info, self.text, stats)
+            planned = await self._replan(key, stats, partial(work, cached=cached, split=split))
         return planned[1]
+
+    async def _replan(
+        self, key: Hashable, stats: GraphStatistics | None, work: Callable[[], Plan]
+    ) -> tuple[GraphStatistics | None, Plan]:
+        characters = len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs
+        planned = self._planned[key] = stats, await _in_thread_if_long(characters, work)
+        return planned
 
 
 class _ProgramCache:

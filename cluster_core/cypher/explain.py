@@ -5,15 +5,24 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from cluster_core.cypher.runtime.context import ResourceUsage
+import msgspec
+from msgspec.structs import replace
+
+from cluster_core.columns.shard import Traffic
+from cluster_core.cypher.runtime.cached.fragments import Scatter
+from cluster_core.cypher.runtime.context import PieceUsage, ResourceUsage
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.statements import Execution, PlanStep
 
-__all__ = ["explained"]
+__all__ = ["encoded_steps", "explained"]
 
 DEPTH_MAX: Final = 100
 """Clients walk the tree recursively, so the first operators of a longer pipeline are omitted."""
 _DETAILS_MAX: Final = 300
+_PIECES_MAX: Final = 64
+"""Further pieces of a fragment are only counted in its totals."""
+
+_decode_steps: Final = msgspec.msgpack.Decoder(list[PlanStep]).decode
 
 
 def explained(
@@ -21,9 +30,15 @@ def explained(
     columns: Sequence[str],
     profile: Mapping[object, ResourceUsage] | None = None,
     rows: int | None = None,
+    *,
+    servers: Sequence[str] = (),
+    gathered: Traffic | None = None,
 ) -> PlanStep:
-    """Build the plan tree. The first child of a step is its input; the others are its subplans."""
-    below = _tree(pipeline, profile, DEPTH_MAX)
+    """Build the plan tree. The first child of a step is its input; the others are its subplans.
+
+    ``servers`` are those that a fragment would be sent to.
+    """
+    below = _tree(pipeline, profile, DEPTH_MAX, servers) + _gathers(gathered)
     return PlanStep(
         name="Result",
         details=", ".join(columns)[:_DETAILS_MAX],
@@ -35,8 +50,25 @@ def explained(
     )
 
 
+def encoded_steps(
+    pipeline: Pipeline, profile: Mapping[object, ResourceUsage], gathered: Traffic | None
+) -> bytes:
+    """Encode the profile of a piece for its coordinator."""
+    return msgspec.msgpack.encode(_tree(pipeline, profile, DEPTH_MAX // 2) + _gathers(gathered))
+
+
+def _gathers(gathered: Traffic | None) -> list[PlanStep]:
+    if gathered is None or not gathered.servers:
+        return []
+    details = f"from {', '.join(sorted(gathered.servers))}: {gathered.size_bytes} bytes"
+    return [PlanStep(name="Gather", details=details, rows=gathered.rows, scanned=0)]
+
+
 def _tree(
-    pipeline: Pipeline, profile: Mapping[object, ResourceUsage] | None, room: int
+    pipeline: Pipeline,
+    profile: Mapping[object, ResourceUsage] | None,
+    room: int,
+    servers: Sequence[str] = (),
 ) -> list[PlanStep]:
     shown = pipeline[max(len(pipeline) - room, 0) :]
     below = []
@@ -56,8 +88,38 @@ def _tree(
             time_ms=None if spent is None else round(1000 * spent.seconds, 3),
             execution=None if spent is None else _execution_of(spent),
         )
+        if operator.stage is Scatter and profile is not None:
+            step = _with_pieces(step, profile.get(operator.inner[0][0], ResourceUsage()))
+        elif operator.stage is Scatter:
+            step = replace(step, details=f"{step.details} on {', '.join(servers)}")
         below = [step]
     return below
+
+
+def _with_pieces(fragment: PlanStep, first: ResourceUsage) -> PlanStep:
+    """Add the pieces that servers have answered. The own plan stays if a piece ran in it."""
+    shown = first.pieces[:_PIECES_MAX]
+    servers = ", ".join(sorted({it.server for it in first.pieces})) or "no server"
+    size_bytes = sum(it.size_bytes for it in first.pieces)
+    has_run_here = first.seconds or first.rows or not shown
+    return replace(
+        fragment,
+        details=f"{fragment.details} on {servers}: {size_bytes} bytes",
+        scanned=(fragment.scanned or 0) - sum(it.answer.scanned for it in shown),
+        children=[*map(_step_of, shown), *(fragment.children if has_run_here else ())],
+    )
+
+
+def _step_of(piece: PieceUsage) -> PlanStep:
+    answer, noun = piece.answer, "partition" if piece.partitions == 1 else "partitions"
+    outcome = f"{piece.size_bytes} bytes" if answer.outcome == "rows" else answer.outcome
+    return PlanStep(
+        name="Piece",
+        details=f"{piece.partitions} {noun} on {piece.server}: {outcome}",
+        rows=answer.rows,
+        scanned=0,
+        children=_decode_steps(answer.plan) if answer.plan else (),
+    )
 
 
 def _execution_of(spent: ResourceUsage) -> Execution | None:

@@ -33,6 +33,7 @@ from cluster_core.common.named_graphs import GraphCatalog
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.change_log import ChangeLog
+from cluster_core.cypher.fragments import FragmentServers
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
@@ -241,6 +242,13 @@ class Store(Protocol):
         ``names`` are the properties that the statement reads.
         """
         ...
+
+    @property
+    def is_sharded(self) -> bool:
+        """True if this server's cache has the properties of only some partitions."""
+        ...
+
+    def fragment_servers(self) -> FragmentServers: ...
 
     def intern(self, value: Datum) -> Datum:
         """Return ``value`` with the cache's elements replaced by this store's, for writing."""

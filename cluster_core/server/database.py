@@ -252,6 +252,7 @@ class Database:
         self.router.rpc.serve(SEARCH, self._serve_search)
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
         self.router.rpc.serve(GATHER, lambda _, it: self.statements.columns.gathers.serve(it))
+        self.router.rpc.handle("fragment", self._serve_fragment, cancellable=True)
         self.queries = Queries(
             self.reads,
             self.follower_reads,
@@ -385,6 +386,9 @@ class Database:
             self.feed,
         )
         return Statements(context, self._server.budgets.admission)
+
+    async def _serve_fragment(self, caller: NodeId, body: bytes) -> bytes:
+        return await self.statements.serve_fragment(caller, body)
 
     def _deployment(self) -> Deployment:
         from cluster_core.coordinator.administration.context import Catalog

@@ -21,7 +21,9 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
 from cluster_core.coordinator import sharding
 from cluster_core.coordinator.changefeed import feed
+from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.cypher.errors import SchemaError
+from cluster_core.cypher.fragments import FragmentRequest, Piece
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.evaluation.keyed_operations import MergeNode
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
@@ -73,6 +75,7 @@ async def live(world: World) -> None:
         await _administer(node)
         await node.ask(_read_versions)
         await node.ask(partial(_gather, vertices=vertices))
+        await node.ask(_scatter_a_fragment)
         await node.ask(_commit_large_transactions)
         await node.ask(_use_a_named_graph)
         await _roll_back_updates(node, vertices)
@@ -198,6 +201,17 @@ async def _gather(cluster: KotobaCluster, *, vertices: list[Digest]) -> None:
     partitions = np.array(database.partitions.of_each(vertices))
     gatherer = database.statements.columns.gatherer(point)
     await gatherer.fetch(ids, partitions, "n", of_vertices=True, is_brief=True)
+
+
+async def _scatter_a_fragment(cluster: KotobaCluster) -> None:
+    """Ask for the pieces of a statement that may write, as a server with a sharded cache does."""
+    context = cluster.node.default.statements._context
+    reader = context.snapshot_reader(track_reads=True)
+    reader.begin(within(5))
+    client = FragmentClient(context, reader)
+    text, parameters = "MATCH (v) RETURN v, sum(v.n + $one)", msgspec.msgpack.encode({"one": 1})
+    piece = Piece(client.partitions)
+    await client.scatter(FragmentRequest(text, parameters, 0, piece, 0, False, 1e6, 9_999, True))
 
 
 async def _back_up(world: World) -> None:

@@ -183,6 +183,8 @@ class Projection(Clause):
     skip: Expression | None = None
     limit: Expression | None = None
     where: Expression | None = None
+    keeps_skipped: bool = False
+    """It yields the rows that ``skip`` counts too, as it sees only a piece of the input."""
 
 
 @dataclass(slots=True)

@@ -11,5 +11,6 @@
    each filter runs as soon as its variables are bound.
 
 ``projections.py`` plans aggregation, sorting and limits, ``subplans.py`` batches subqueries, and
-``expressions.py`` compiles expressions to evaluators.
+``expressions.py`` compiles expressions to evaluators. ``fragments.py`` splits a statement on a
+sharded database into the part that runs where the data is, and the rest.
 """

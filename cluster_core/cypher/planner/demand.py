@@ -19,7 +19,7 @@ from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expre
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.plan_builder import Demand
 
-__all__ = ["demands_on", "is_repeatable", "is_volatile", "measured_slot"]
+__all__ = ["demand_at_end", "demands_on", "is_repeatable", "is_volatile", "measured_slot"]
 
 
 def demands_on(clauses: list[Clause], last: Demand, dependencies: Dependencies) -> list[Demand]:
@@ -28,6 +28,10 @@ def demands_on(clauses: list[Clause], last: Demand, dependencies: Dependencies) 
     for clause in reversed(clauses[1:]):
         demands.append(_on_input(clause, demands[-1].of_set(), dependencies))
     return demands[::-1]
+
+
+def demand_at_end(query: bound_tree.Query) -> Demand:
+    return Demand() if query.columns else Demand(frozenset(), distinct=True)
 
 
 def measured_slot(expression: Expression) -> int | None:

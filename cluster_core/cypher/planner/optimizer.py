@@ -91,13 +91,21 @@ class Move:
         return what.how == "cid" or (what.by_index is not None and what.by_index.unique)
 
 
-def best_order(pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool) -> list[Move]:
-    """Return the cheapest order. With ``seeks``, use seeks even for constant values."""
-    return _Optimizer(pattern, estimates, seeks).best(rows)
+def best_order(
+    pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool, anchor: int | None = None
+) -> list[Move]:
+    """Return the cheapest order, or the cheapest that starts with a scan for ``anchor``.
+
+    With ``seeks``, use seeks even for constant values.
+    """
+    return _Optimizer(pattern, estimates, seeks, anchor).best(rows)
 
 
 class _Optimizer:
-    def __init__(self, pattern: Pattern, estimates: Estimates, seeks: bool) -> None:
+    def __init__(
+        self, pattern: Pattern, estimates: Estimates, seeks: bool, anchor: int | None
+    ) -> None:
+        self.anchor = anchor
         self.pattern = pattern
         self.estimates = estimates
         self.seeks = seeks
@@ -136,6 +144,9 @@ class _Optimizer:
     def best(self, rows: float) -> list[Move]:
         unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
         first = sorted(self._moves(unbound, self.pattern.links, rows), key=self._greedy_score)
+        if self.anchor is not None:
+            first = [it for it in first if type(it.what) is Find and it.what.slot == self.anchor]
+            assert first
         first = [it for it in first if self._is_hinted(it)] or first
         orders = [self._from(move, set(unbound)) for move in first[:_FIRST_MOVES_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
@@ -200,7 +211,7 @@ class _Optimizer:
         compared = [it for it in facts.compared if self._is_known(it.needs, unbound)]
         hinted = self._hinted(slot, compared)
         for it in facts.identified:
-            if hinted is None and self._is_known(it.needs, unbound):
+            if hinted is None and slot != self.anchor and self._is_known(it.needs, unbound):
                 found = rows * (LIST_ITEMS if it.several else 1)
                 what = Find(slot, link, "cid", labels, [], it, None)
                 return self._move(what, binds, unbound, found * self.costs.look_up, found * twice)

@@ -27,6 +27,7 @@ from cluster_core.cypher.runtime.cached.expand import (
     CachedEnds,
     CachedExpand,
 )
+from cluster_core.cypher.runtime.cached.fragments import AnchorScan
 from cluster_core.cypher.runtime.cached.scans import (
     CachedCount,
     CachedScan,
@@ -89,6 +90,7 @@ class _GraphPlanner:
         self.unbound = set(graph.declares)
         for slot in graph.declares:  # a subquery in a condition may be planned twice
             builder.statement.lengths.pop(slot, None)
+        self.anchor = anchor if (anchor := builder.statement.anchor) in graph.declares else None
         self.pending = self.pattern.conditions
         each = replace(graph, links=self.pattern.links).link_conditions
         self.needed_by_links = set().union(*map(slots_of, each))
@@ -104,9 +106,10 @@ class _GraphPlanner:
         builder = self.builder
         if any(not it.needs and has_guard(it.expression) for it in self.pending):
             self._filter(self._take_ready(), builder, builder.rows)  # even if nothing matches
-        if self._count_in_store():
+        if self.anchor is None and self._count_in_store():
             return self.supply
-        moves = best_order(self.pattern, builder.statement.estimates, builder.rows, seeks=merging)
+        estimates = builder.statement.estimates
+        moves = best_order(self.pattern, estimates, builder.rows, seeks=merging, anchor=self.anchor)
         wanted = None if self.demand.order else self.demand.first
         share = (
             1.0 if wanted is None or not moves else wanted * builder.rows / max(moves[-1].rows, 1)
@@ -271,7 +274,7 @@ class _GraphPlanner:
                 f"{noun}ByCid", self.formatter.of(it.condition.expression), stage, binds=[slot]
             )
             self._drop([it.condition])
-        elif (order := self._order_of(find)) is not None:
+        elif self.anchor is None and (order := self._order_of(find)) is not None:
             self.supply = Supply(presorted=(flag := builder.statement.slot()))
             scan = self._ordered_scan(find, order, flag)
             details = f"{self._details(find)} BY {order.property}{' DESC' * order.descending}"
@@ -616,7 +619,11 @@ class _CachedGraphPlanner(_GraphPlanner):
         spec = self._scan_spec(find)
         options = self._first_batch, row_by_row, indexed, store_rows_max, self._order_tag()
         exact = None if row_by_row else self._exact_flag(find)
-        return partial(CachedScan, find.slot, spec, *options, exact=exact)
+        is_keyed = find.by_index is not None and find.by_index.unique
+        if self.unbound == self.pattern.graph.declares and not is_keyed:
+            self.builder.statement.scan_starts.append(find.slot)
+        scan = AnchorScan if find.slot == self.anchor else CachedScan
+        return partial(scan, find.slot, spec, *options, exact=exact)
 
     def _has_order(self, find: Find, name: str) -> bool:
         is_keyed = any(it.operator in ("eq", "in") for it in find.compared)

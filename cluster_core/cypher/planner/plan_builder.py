@@ -55,6 +55,10 @@ class Statement:
     hops: int = 0
     has_order: bool = False
     """An operator planned so far produces its rows in an order that the client may rely on."""
+    scan_starts: list[int] = field(default_factory=list)
+    """The slots at which patterns start by searching the cache, other than by a unique key."""
+    anchor: int | None = None
+    """In a fragment, the slot at which its pattern must start."""
 
     @property
     def is_cached(self) -> bool:

@@ -9,6 +9,7 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.functions.aggregates import PHASE_AGGREGATES
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
 from cluster_core.cypher.planner.demand import is_volatile
@@ -133,7 +134,7 @@ def _aggregation(call: Call, builder: PlanBuilder, supply: Supply) -> aggregatio
         assert isinstance(call.arguments[0], Slot)
         return aggregation.Union(call.arguments[0].index)
     arguments = [evaluator_of(argument, builder) for argument in call.arguments]
-    function = ALL_AGGREGATES[call.name]
+    function = PHASE_AGGREGATES.get(call.name) or ALL_AGGREGATES[call.name]
     return aggregation.AggregateCall(function, arguments, call.distinct, call.start)
 
 
@@ -143,6 +144,8 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
         amount_of(projection.skip, "SKIP", builder),
         amount_of(projection.limit, "LIMIT", builder),
     )
+    if projection.keeps_skipped and limit is not None:
+        skip, limit = None, replace(limit, base=skip)
     details = [f"{formatter.of(it.expression)}{' DESC' * it.descending}" for it in projection.order]
     words = [", ".join(details)] if details else []
     for word, amount in (("SKIP", projection.skip), ("LIMIT", projection.limit)):

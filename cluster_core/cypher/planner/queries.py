@@ -14,10 +14,11 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf, MapOf, Slot
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
-from cluster_core.cypher.planner.demand import demands_on
+from cluster_core.cypher.planner.demand import demand_at_end, demands_on
 from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
+from cluster_core.cypher.planner.fragments import Split
 from cluster_core.cypher.planner.match_fusion import joined
 from cluster_core.cypher.planner.patterns import Supply, plan_graph
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
@@ -30,6 +31,7 @@ from cluster_core.cypher.planner.projections import (
 )
 from cluster_core.cypher.planner.subplans import UNBOUNDED, subplan_of
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
+from cluster_core.cypher.runtime.cached.fragments import Scatter
 from cluster_core.cypher.runtime.cached.materialize import Materialize
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
@@ -41,7 +43,7 @@ from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransact
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.store import GraphStatistics
 
-__all__ = ["Plan", "plan_statement"]
+__all__ = ["Plan", "plan_fragment", "plan_statement"]
 
 _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
@@ -62,6 +64,10 @@ class Plan:
     """
     properties: tuple[str, ...]
 
+    @property
+    def is_distributed(self) -> bool:
+        return bool(self.pipeline) and self.pipeline[0].stage is Scatter
+
 
 def plan_statement(
     query: bound_tree.Query,
@@ -70,44 +76,92 @@ def plan_statement(
     graph_stats: GraphStatistics | None,
     *,
     cached: bool = False,
+    split: Split | None = None,
 ) -> Plan:
-    """Plan a statement. With ``cached``, it reads the column cache until it first writes."""
-    formatter, uses = ExplainFormatter(text, info.names), Counter(info.uses)
-    width = len(info.names)
-    builder = PlanBuilder(
-        Statement(
-            formatter,
-            Estimates(graph_stats, cached=cached),
-            uses,
-            query.writes,
-            width,
-            _nested,
-            Dependencies(query, info),
-            info.has_guards,
-        ),
-        feeds_writes=query.writes,
-    )
+    """Plan a statement. With ``cached``, it reads the column cache until it first writes.
+
+    With a ``split``, it scatters the fragment if that starts with a scan and reads properties.
+    """
+    builder = _builder(query, info, text, Estimates(graph_stats, cached=cached))
     statement = builder.statement
     streams_file = info.reads_files and info.writes_in_transactions > 0  # too much to hold back
     if query.writes and len(query.branches) == 1 and info.prefix_clauses and not streams_file:
-        cost = _around_first_write(query, info, builder, graph_stats)
+        prefix = _fused(query.branches[0][: info.prefix_clauses], statement)
+        cost = _around_first_write(query, info, prefix, builder, graph_stats)
     else:
-        _query(query, builder, _demand_at_end(query))
+        _query(query, builder, demand_at_end(query))
         cost = -math.inf if query.writes else statement.cost
+    if split is not None and (anchors := split.candidates.intersection(statement.scan_starts)):
+        scattering = _builder(query, info, text, Estimates(graph_stats, cached=True))
+        if _scatter(split, min(anchors), info, text, scattering):
+            builder, statement = scattering, scattering.statement
+            if query.writes:
+                _around_first_write(query, info, split.rest, builder, graph_stats)
+            else:
+                _clauses(split.rest, builder, demand_at_end(query))
     return Plan(builder.operators, statement.width, cost, tuple(statement.properties))
+
+
+def plan_fragment(
+    query: bound_tree.Query,
+    info: StatementInfo,
+    text: str,
+    graph_stats: GraphStatistics | None,
+    split: Split,
+    anchor: int,
+) -> Plan:
+    """Plan the fragment of another server's statement."""
+    builder = _builder(query, info, text, Estimates(graph_stats, cached=True))
+    statement, builder.feeds_writes = builder.statement, False
+    _fragment(split, anchor, builder)
+    return Plan(builder.operators, statement.width, statement.cost, tuple(statement.properties))
+
+
+def _builder(
+    query: bound_tree.Query, info: StatementInfo, text: str, estimates: Estimates
+) -> PlanBuilder:
+    statement = Statement(
+        ExplainFormatter(text, info.names),
+        estimates,
+        Counter(info.uses),
+        query.writes,
+        len(info.names),
+        _nested,
+        Dependencies(query, info),
+        info.has_guards,
+    )
+    return PlanBuilder(statement, feeds_writes=query.writes)
+
+
+def _fragment(split: Split, anchor: int, builder: PlanBuilder) -> None:
+    statement = builder.statement
+    statement.anchor, statement.width = anchor, split.width
+    _in_turn(split.fragment, demands_on(split.fragment, Demand(), statement.dependencies), builder)
+    statement.anchor = None
+
+
+def _scatter(
+    split: Split, anchor: int, info: StatementInfo, text: str, builder: PlanBuilder
+) -> bool:
+    """Add the operator that runs the fragment. Return False if that reads only the topology."""
+    _fragment(split, anchor, inner := builder.branch())
+    builder.rows, details = inner.rows, f"by {builder.statement.formatter.name(anchor)}"
+    stage = partial(Scatter, text, list(info.parameters), anchor, split.outputs, inner.operators)
+    builder.add("Fragment", details, stage, binds=split.outputs)
+    return bool(builder.statement.properties)
 
 
 def _around_first_write(
     query: bound_tree.Query,
     info: StatementInfo,
+    prefix: list[bound_tree.Clause],
     builder: PlanBuilder,
     graph_stats: GraphStatistics | None,
 ) -> float:
     """Plan the reading prefix, and the rest for the store. Return what the cache would save."""
     statement, (clauses,) = builder.statement, query.branches
-    prefix = _fused(clauses[: info.prefix_clauses], statement)
     rest = _fused(clauses[info.prefix_clauses :], statement)
-    demands = demands_on(prefix + rest, _demand_at_end(query), statement.dependencies)
+    demands = demands_on(prefix + rest, demand_at_end(query), statement.dependencies)
     _in_turn(prefix, demands[: len(prefix)], builder)
     saving = statement.scan_cost - _MATERIALIZE_COST * builder.rows if statement.cost else -math.inf
     if statement.is_cached:
@@ -122,10 +176,6 @@ def _around_first_write(
 def _fused(clauses: list[bound_tree.Clause], statement: Statement) -> list[bound_tree.Clause]:
     """A fused guard would not fail for the rows that a later ``MATCH`` rejects."""
     return clauses if statement.has_guards else joined(clauses)
-
-
-def _demand_at_end(query: bound_tree.Query) -> Demand:
-    return Demand() if query.columns else Demand(frozenset(), distinct=True)
 
 
 def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Supply:
@@ -341,7 +391,7 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Deman
     batched = call.query.writes and builder.statement.dependencies.is_batchable(call.query)
     inner, returns = builder.branch(batched=batched), bool(call.query.columns)
     inner.feeds_writes = builder.feeds_writes
-    _query(call.query, inner, demand if returns else _demand_at_end(call.query))
+    _query(call.query, inner, demand if returns else demand_at_end(call.query))
     if call.batching is None and not call.query.writes:
         _apply("Apply", inner, builder, call)
         return

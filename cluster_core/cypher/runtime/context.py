@@ -8,16 +8,17 @@ flight (*passing*).
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import chain, islice
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import Reservation
 from cluster_core.cypher.comparison import equivalence_key
+from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
 from cluster_core.cypher.sizes import ITEM_BYTES, scalars_weight, weight
@@ -61,6 +62,15 @@ class BatchTooLong(Exception):
     """An expression makes large values, so it must be evaluated again for shorter batches."""
 
 
+class PieceUsage(NamedTuple):
+    """One answer to a fragment, for ``PROFILE``."""
+
+    server: str
+    partitions: int
+    size_bytes: int
+    answer: FragmentAnswer
+
+
 @dataclass(slots=True)
 class ResourceUsage:
     """The counters that ``PROFILE`` reports for an operator."""
@@ -71,6 +81,8 @@ class ResourceUsage:
     row_loops: int = 0
     """The batches of rows that it produced, and the expressions that it evaluated row by row."""
     column_batches: int = 0
+    pieces: list[PieceUsage] = field(default_factory=list)
+    """For the first operator of a fragment: the pieces that were answered by request."""
 
 
 @dataclass(slots=True)
@@ -82,6 +94,11 @@ class _Seen:
 
 class ExecutionContext:
     """The state that all operators share during one run of a statement."""
+
+    piece: Piece | None = None
+    """The piece of a fragment that is running."""
+    store_cost = 0.0
+    """The estimated cost of the statement without the column cache, if it has fragments."""
 
     def __init__(
         self,

@@ -39,6 +39,8 @@ __all__ = [
     "are_plain",
     "are_simple",
     "check_value",
+    "decode_extension",
+    "encode_extension",
     "encode_message",
     "invalid",
     "message_decoder",
@@ -361,7 +363,7 @@ def _base64(raw: bytes) -> str:
 # Wire encoding
 
 
-def _encode_extension(value: Any) -> msgspec.msgpack.Ext:
+def encode_extension(value: Any) -> msgspec.msgpack.Ext:
     if type(value) is Link:
         return msgspec.msgpack.Ext(_LINK_CODE, value.cid)
     if isinstance(value, Temporal):
@@ -371,7 +373,7 @@ def _encode_extension(value: Any) -> msgspec.msgpack.Ext:
     raise NotImplementedError(f"{type(value).__name__} cannot be sent between servers")
 
 
-def _decode_extension(code: int, data: memoryview) -> Link | Temporal | Point:
+def decode_extension(code: int, data: memoryview) -> Link | Temporal | Point:
     if code == _LINK_CODE:
         return Link(bytes(data))
     if code == _TEMPORAL_CODE:
@@ -388,7 +390,7 @@ def _decode_extension(code: int, data: memoryview) -> Link | Temporal | Point:
     raise msgspec.ValidationError(f"unknown extension type {code}")
 
 
-encode_message: Final = msgspec.msgpack.Encoder(enc_hook=_encode_extension).encode
+encode_message: Final = msgspec.msgpack.Encoder(enc_hook=encode_extension).encode
 """Encodes any Struct that holds values as msgpack."""
 
 
@@ -398,4 +400,4 @@ def message_decoder(kind: type[T]) -> Callable[[bytes], T]: ...
 def message_decoder(kind: Any) -> Callable[[bytes], Any]: ...
 def message_decoder(kind: Any) -> Callable[[bytes], Any]:
     """Return a decoder for ``kind``, a Struct or a union of Structs that holds values."""
-    return msgspec.msgpack.Decoder(kind, ext_hook=_decode_extension).decode
+    return msgspec.msgpack.Decoder(kind, ext_hook=decode_extension).decode

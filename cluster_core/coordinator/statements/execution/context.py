@@ -30,6 +30,7 @@ from cluster_core.coordinator.write.writes import Writes
 from cluster_core.csv_input.files import CsvFiles
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.replication.router import Router
+from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.results import ServedConsistency
 from cluster_core.txn.advisory_locks import AdvisoryLocks
 from cluster_core.txn.validation_round import ValidationRounds
@@ -86,6 +87,15 @@ class StatementContext:
             track_reads=track_reads,
             lasting=lasting,
         )
+
+    def reader_at(self, point: ReadPoint, *, track_reads: bool) -> SnapshotReader:
+        """Create a reader for the snapshot of a statement that another server coordinates."""
+
+        async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
+            return Snapshot(point), "strong"
+
+        sources = self.reads, self.indexes, self.columns
+        return SnapshotReader(*sources, self.limits, take, track_reads=track_reads, lasting=True)
 
     def speculate(self, reader: SnapshotReader) -> bool:
         """Have a new ``reader`` use a closed snapshot. Return False if there is no recent one."""

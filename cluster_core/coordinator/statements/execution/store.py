@@ -33,6 +33,7 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.execution.deletion import Deletion
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
+from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.coordinator.statements.execution.schema import Schema, build_progress
 from cluster_core.coordinator.statements.reads.snapshot_reader import (
     KINDS,
@@ -251,6 +252,14 @@ class SnapshotStore:
             return None
         reader.read_through(view)
         return view
+
+    @property
+    def is_sharded(self) -> bool:
+        generation = self._context.columns.latest
+        return generation is not None and generation.held is not None
+
+    def fragment_servers(self) -> FragmentClient:
+        return FragmentClient(self._context, self.snapshot_reader)
 
     def intern(self, value: Datum) -> Datum:
         return with_elements(value, self._interned)

@@ -23,6 +23,7 @@ from cluster_core.columns.properties import STRING_CHARACTERS_MAX
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import ValueIndex
 from cluster_core.columns.view import GraphView
+from cluster_core.common.types import Partition
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.context import READ_WORK
@@ -44,7 +45,7 @@ _RANGE_SHARE: Final = 8
 _EXACT_FLOAT_MAX: Final = 2**53
 """From here on, several integers have the same key."""
 
-_Lookup = tuple[str, list[Datum]]
+Lookup = tuple[str, list[Datum]]
 """A property, and the keys to look up in its value index."""
 
 
@@ -127,6 +128,8 @@ class CachedScan(BatchStage):
     """A free slot, if the order of the input rows is kept."""
     exact: int | None = field(default=None, kw_only=True)
     """The slot that is set to true if a value index finds exactly the matches of ``spec``."""
+    partitions: tuple[Partition, ...] | None = field(default=None, init=False)
+    """If set, the matches in other partitions may be left out."""
 
     def __post_init__(self) -> None:
         self.sizes = self.run.graph.sizes(self.first)
@@ -166,24 +169,24 @@ class CachedScan(BatchStage):
                 async for output in outputs:
                     yield output
 
-    async def _has_lost_index(self, search: Search, lookup: _Lookup | None) -> bool:
+    async def _has_lost_index(self, search: Search, lookup: Lookup | None) -> bool:
         view = self.run.graph
         if lookup is None or not view.is_streaming:
             return False
         return await view.usable_index(search.labels, lookup[0]) is None
 
-    async def _is_exact(self, search: Search, lookup: _Lookup | None) -> bool:
+    async def _is_exact(self, search: Search, lookup: Lookup | None) -> bool:
         """Return True if the value index lists only the nodes that have one of the keys."""
         if lookup is None or not _are_exact(lookup[1]):
             return False
         name, keys = lookup
         if not (texts := [it for it in keys if type(it) is str]):
             return True
-        index = await self.run.graph.usable_index(search.labels, name)
+        index = await self.run.graph.usable_index(search.labels, name, self.partitions)
         # A string without a code may be found by a hash.
         return index is not None and all(text in index.column.codes for text in texts)
 
-    def _lookup(self, comparisons: list[Comparison]) -> _Lookup | None:
+    def _lookup(self, comparisons: list[Comparison]) -> Lookup | None:
         """Choose the comparison to look up, preferably one that has a declared index."""
         chosen = None
         for it in comparisons if self.spec.of == "nodes" else ():
@@ -194,7 +197,7 @@ class CachedScan(BatchStage):
         return chosen
 
     async def _from_store(
-        self, search: Search, comparisons: list[Comparison], lookup: _Lookup | None
+        self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
     ) -> list[Element] | None:
         """Return the matches if the store's index is the better way to them, and they are few."""
         if not self.store_rows_max or not comparisons:
@@ -218,21 +221,21 @@ class CachedScan(BatchStage):
         rows: ColumnBatch,
         search: Search,
         comparisons: list[Comparison],
-        lookup: _Lookup | None,
+        lookup: Lookup | None,
     ) -> AsyncGenerator[Batch, None]:
         for numbers in await self._candidates(search, comparisons, lookup):
             for output in self.product(rows, numbers):
                 yield output
 
     async def _candidates(
-        self, search: Search, comparisons: list[Comparison], lookup: _Lookup | None
+        self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
     ) -> Iterator[Array]:
-        view = self.run.graph
-        if lookup is not None and (index := await view.usable_index(search.labels, lookup[0])):
+        view, labels, within = self.run.graph, search.labels, self.partitions
+        if lookup is not None and (index := await view.usable_index(labels, lookup[0], within)):
             return (numbers for _, numbers in _equal_to(view, index, lookup[1], self.sizes))
         for name in self.indexed if search.of == "nodes" else ():
             bounds = _range_of(comparisons, name)
-            if bounds is not None and (index := await view.usable_index(search.labels, name)):
+            if bounds is not None and (index := await view.usable_index(labels, name, within)):
                 parts = [index.base.numbers, index.tail.numbers]
                 low, high = np.array(bounds[:1]), np.array(bounds[1:])
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
@@ -240,7 +243,7 @@ class CachedScan(BatchStage):
                     return (numbers for _, numbers in view.lookup(parts, low, high, self.sizes))
         if search.of != "nodes":
             await view.hold_edges(search.labels or None)
-        return view.scan(_table(view, search.of), search.labels, self.sizes)
+        return view.scan(_table(view, search.of), labels, self.sizes, within)
 
     def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:
         """Pair each row with each of ``numbers``."""
@@ -272,7 +275,7 @@ class OrderedCachedScan(CachedScan):
         rows: ColumnBatch,
         search: Search,
         comparisons: list[Comparison],
-        lookup: _Lookup | None,
+        lookup: Lookup | None,
     ) -> AsyncGenerator[Batch, None]:
         view, name = self.run.graph, self.wanted.property
         if (index := await view.usable_index(search.labels, name)) is None:

@@ -183,11 +183,14 @@ class Amount:
     evaluator: Evaluator
     consumer: str
     start: int
+    base: Amount | None = None
+    """A count that is added to this one."""
 
     async def of(self, stage: Stage) -> int:
+        base = 0 if self.base is None else await self.base.of(stage)
         amount = await self.evaluator.value(stage.run, stage.seed)
         if type(amount) is int and amount >= 0:
-            return amount
+            return base + amount
         if type(amount) is int:
             reason, message = "NegativeIntegerArgument", f"{self.consumer} cannot be negative"
         else:

@@ -1,0 +1,203 @@
+"""Fragment operators: the scatter on the coordinator, and the scan and the answer of a piece.
+
+An answer is bounded. A piece that exceeds the bound is split, by partition and then by id, and its
+parts are asked for only when their rows are needed. The coordinator runs a piece itself, gathering
+the properties, if no server can or if it remains too large.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from itertools import compress, zip_longest
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.columns.arrays import Array
+from cluster_core.cypher.fragments import (
+    Answered,
+    Failure,
+    FragmentAnswer,
+    FragmentRequest,
+    Piece,
+    decode_batch,
+    encode_values,
+)
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
+from cluster_core.cypher.runtime.cached.scans import CachedScan, Lookup
+from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, PieceUsage, ResourceUsage
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Pipeline, flow_batches
+from cluster_core.cypher.runtime.vectors import typed_values
+from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.store import Search
+from cluster_core.cypher.values import Element
+from cluster_core.scan.plan import Comparison
+
+__all__ = ["AnchorScan", "Scatter", "answer_of"]
+
+ANSWER_BYTES_MAX: Final = 2 << 20
+"""The limit on the rows of one answer."""
+PARAMETER_BYTES_MAX: Final = 1 << 20
+"""A statement with larger parameters, which every request would repeat, is not scattered."""
+_ANSWER_MEMORY_SHARE: Final = 64
+"""An answer takes at most one in so many bytes of the memory limit, as each server sends one."""
+_SPLIT_FACTOR: Final = 8
+_BUCKETS_MAX: Final = _SPLIT_FACTOR**3
+"""A piece that is too large even then probably has a single anchor with many rows."""
+_BYTES_PER_WORK: Final = 64
+
+
+@dataclass
+class AnchorScan(CachedScan):
+    """The first scan of a fragment. It finds only the anchors of the piece that is running."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        assert self.run.piece is not None
+        self.piece = self.run.piece
+        self.partitions = self.piece.partitions
+
+    def _in_piece(self, numbers: Array) -> Array:
+        view = self.run.graph
+        table = view.vertices if self.spec.of == "nodes" else view.edges
+        mask: Array = view.within(table, numbers, self.piece.partitions)
+        if self.piece.buckets > 1:
+            mask &= (table.id.take(numbers) >> 32) % self.piece.buckets == self.piece.bucket
+        return mask
+
+    def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:
+        numbers = numbers[self._in_piece(numbers)]
+        return super().product(rows, numbers) if len(numbers) else iter(())
+
+    async def _from_store(
+        self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
+    ) -> list[Element] | None:
+        if not (nodes := await super()._from_store(search, comparisons, lookup)):
+            return nodes
+        numbers = self.run.graph.generation.numbers_of(node.id for node in nodes)
+        return list(compress(nodes, self._in_piece(numbers).tolist()))
+
+    async def _has_lost_index(self, search: Search, lookup: Lookup | None) -> bool:
+        return False  # the piece is then scanned
+
+
+async def answer_of(
+    pipeline: Pipeline, run: ExecutionContext, width: int, outputs: Sequence[int], bytes_max: int
+) -> FragmentAnswer:
+    """Run ``run.piece`` of a fragment, and encode its rows."""
+    encoded, rows = list[bytes](), 0
+    async with aclosing(flow_batches(pipeline, run, RowBatch([[None] * width]))) as batches:
+        async for batch in batches:
+            for part in batch.slices(BATCH):
+                columns = [part.column(slot).values() for slot in outputs]
+                if (data := encode_values([len(part), columns])) is None:
+                    return FragmentAnswer("declined")
+                if (bytes_max := bytes_max - len(data)) < 0:
+                    return FragmentAnswer("too large")
+                encoded.append(data)
+                rows += len(part)
+                run.take(kept=len(data))
+                await run.spend(len(part) + len(data) // _BYTES_PER_WORK)
+    return FragmentAnswer("rows", encoded, rows)
+
+
+@dataclass
+class Scatter(BatchStage):
+    """Yields the rows of all pieces of a fragment, each piece exactly once."""
+
+    by_row = False
+
+    text: str
+    parameter_names: Sequence[str]
+    anchor: int
+    outputs: Sequence[int]
+    pipeline: Pipeline
+    """The fragment, for the pieces that run here."""
+
+    async def accept(self, batch: Batch) -> Batches:
+        servers = self.run.store.fragment_servers()
+        pending = [Piece(servers.partitions)]
+        request = self._request(pending[0])
+        while pending:
+            piece = pending.pop()
+            if request is None:
+                here = [piece]
+            else:
+                answers = await servers.scatter(replace(request, piece=piece))
+                later, here = _unfinished(answers)
+                pending += later
+                async with aclosing(self._received(answers)) as outputs:
+                    async for output in outputs:
+                        yield output
+            for piece in here:
+                self.run.piece = piece
+                async with aclosing(flow_batches(self.pipeline, self.run, batch.copy())) as own:
+                    async for output in own:
+                        yield output
+
+    def _request(self, piece: Piece) -> FragmentRequest | None:
+        """Return None if the statement cannot be sent."""
+        run, functions = self.run, self.run.function_context
+        parameters = encode_values({name: run.parameters[name] for name in self.parameter_names})
+        if parameters is None or len(parameters) > PARAMETER_BYTES_MAX:
+            return None
+        if encode_values(self.text) is None:
+            return None
+        bytes_max = run.limits.cypher_memory_bytes_max // _ANSWER_MEMORY_SHARE
+        return FragmentRequest(
+            self.text,
+            parameters,
+            self.anchor,
+            piece,
+            functions.now_ms,
+            functions.integer_ids,
+            run.store_cost,
+            min(bytes_max, ANSWER_BYTES_MAX),
+            run.profile is not None,
+        )
+
+    async def _received(self, answers: list[Answered]) -> Batches:
+        run = self.run
+        sizes = [sum(map(len, it.answer.batches)) for it in answers]
+        self.keep(sum(sizes))
+        for (server, piece, answer), size in zip(answers, sizes, strict=True):
+            if isinstance(answer.outcome, Failure):
+                raise answer.outcome.error()
+            run.graph.scanned += answer.scanned
+            if run.profile is not None:
+                usage = PieceUsage(server, len(piece.partitions), size, replace(answer, batches=[]))
+                run.profile.setdefault(self.pipeline[0], ResourceUsage()).pieces.append(usage)
+        for data in (data for it in answers for data in it.answer.batches):
+            count, columns = decode_batch(data)
+            self.keep(decoded_bytes := len(data) + ITEM_BYTES * count * len(columns))
+            await run.spend(count + len(data) // _BYTES_PER_WORK)
+            vectors = dict(zip(self.outputs, map(typed_values, columns), strict=True))
+            yield ColumnBatch(count, len(self.seed), vectors)
+            self.keep(-decoded_bytes)
+        self.release()
+
+
+def _unfinished(answers: list[Answered]) -> tuple[list[Piece], list[Piece]]:
+    """Return the parts of the pieces that have no rows yet: those to ask for, and to run here.
+
+    A new piece has one partition of each of those servers, so they all work on it.
+    """
+    here = [it.piece for it in answers if it.answer.outcome == "declined"]
+    large = [it.piece for it in answers if it.answer.outcome == "too large"]
+    if not large:
+        return [], here
+    several = (it.partitions for it in large if len(it.partitions) > 1)
+    later = [
+        replace(large[0], partitions=tuple(it for it in some if it is not None))
+        for some in zip_longest(*several)
+    ]
+    if single := tuple(it.partitions[0] for it in large if len(it.partitions) == 1):
+        buckets, bucket = large[0].buckets, large[0].bucket
+        if buckets >= _BUCKETS_MAX:
+            here.append(Piece(single, buckets, bucket))
+        else:
+            finer = buckets * _SPLIT_FACTOR
+            later += (Piece(single, finer, it) for it in range(bucket, finer, buckets))
+    return later, here

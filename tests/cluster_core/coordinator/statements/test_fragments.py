@@ -1,0 +1,446 @@
+"""Tests of fragments on a simulated cluster that has more servers than replicas."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.coordinator import sharding
+from cluster_core.coordinator.statements import results
+from cluster_core.coordinator.statements.execution import fragment_server, scatter, store
+from cluster_core.coordinator.statements.writes import cid_assignment
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.fragments import FragmentRequest, Piece, encode_values
+from cluster_core.cypher.runtime.cached import fragments
+from cluster_core.cypher.values import Element, Path
+from cluster_core.errors import Conflict, InvalidRequest, OutcomeUnknown, Terminated, TooLarge
+from tests.simulation.harness.world import SIM_CONFIG, play
+from tests.simulation.schedules.steps import AT_HOME_S, settle
+
+pytestmark = pytest.mark.simulation
+
+CONFIG = replace(
+    SIM_CONFIG,
+    partition_count=6,
+    raft=type(SIM_CONFIG.raft)(),
+    replication=type(SIM_CONFIG.replication)(),
+    limits=LimitConfig(cypher_memory_bytes_max=1 << 20),
+)
+PEOPLE = 60
+LOAD = """
+UNWIND range($first, $last) AS n
+CREATE (p:Person {
+    n: n, city: 'city' + n % 4, score: n / 4.0, big: 9223372036854775807 * (n % 2 * 2 - 1),
+    some: CASE WHEN n % 3 = 0 THEN n END, mixed: [n, n + 0.5, 'text' + n, true][n % 4],
+    born: date('2000-01-01') + duration({days: n}), stay: duration({hours: n}),
+    seen: datetime({year: 2020, month: 1 + n % 12, timezone: 'Europe/Berlin'}),
+    home: point({x: n, y: 1}), tags: ['t' + n % 2, 'u' + n % 3], bytes: $bytes
+})
+WITH collect(p) AS people UNWIND range(0, size(people) - 1) AS i UNWIND [1, 7] AS step
+WITH people[i] AS a, people[(i + step) % size(people)] AS b, step
+CREATE (a)-[:KNOWS {step: step, weight: a.n * step}]->(b)
+"""
+P = "MATCH (p:Person) "
+GROUPED = P + "RETURN p.city, count(*), avg(p.score), max(p.n)"
+TOP = P + "RETURN p.n ORDER BY p.score DESC SKIP 1 LIMIT 3"
+TOTAL = P + "RETURN sum(p.n)"
+SUM = PEOPLE * (PEOPLE + 1) // 2
+PARAMETERS = {"skip": 2, "limit": 3, "most": 2**63 - 1, "cities": ["city1", "city2"], "bad": -1}
+
+DISTRIBUTED = [
+    GROUPED,
+    TOP,
+    P + "RETURN count(p.some), sum(p.some), avg(p.some), min(p.some), stDev(p.n), stDevP(p.score)",
+    P + "RETURN p.city, sum(p.none), avg(p.none), max(p.none), stDev(p.none), count(p.none)",
+    P + "WHERE p.n < 0 RETURN count(*), sum(p.n), avg(p.n), stDev(p.n), count(DISTINCT 1)",
+    P + "WHERE p.n < 0 RETURN collect(p.n), percentileDisc(p.n, 0.5), min(p.n)",
+    P + "WHERE p.n < 0 RETURN p.city, count(*)",
+    P + "RETURN sum(p.big), avg(p.big), sum(p.stay), avg(p.stay), sum(p.score)",
+    P + "WHERE p.n = 7 RETURN sum(p.stay), avg(p.stay)",
+    P + "RETURN min(p.mixed), max(p.mixed), min(p.born), max(p.seen), max(p.tags), max(p.home)",
+    P + "RETURN count(DISTINCT p.city), sum(DISTINCT p.n % 5), avg(DISTINCT p.some), count(*)",
+    P + "RETURN p.city, count(DISTINCT p.city), size(collect(DISTINCT p.tags)), sum(p.n) * 2",
+    P + "RETURN p.city, percentileCont(p.n, 0.3), percentileDisc(DISTINCT p.n, 0.5), count(*)",
+    P + "WITH p.city AS c, collect(p) AS all UNWIND all AS p RETURN c, p.n",
+    P + "WITH p.tags AS t, sum(p.n) AS s WHERE s > 290 RETURN t, s ORDER BY s DESC LIMIT 2",
+    P + "RETURN p.n, p.mixed, p.born, p.stay, p.seen, p.home, p.tags, p.bytes, 0.0 / 0 + p.n",
+    P + "WHERE p.n < 4 RETURN p, p {.*}, {of: [p]}, id(p), elementId(p)",
+    P + "RETURN DISTINCT p.city, p.n % 2",
+    P + "RETURN DISTINCT p.city AS c ORDER BY toUpper(c) DESC SKIP 1 LIMIT 2",
+    P + "RETURN p ORDER BY p.city, p.n DESC SKIP $skip LIMIT $limit",
+    P + "RETURN p.n ORDER BY p.n SKIP 55",
+    P + "RETURN p.n ORDER BY p.n SKIP 55 LIMIT $most",
+    P + "RETURN p.n ORDER BY p.mixed, p.n",
+    P + "RETURN p.n LIMIT 0",
+    P + "WITH p.n AS n SKIP 3 LIMIT 50 RETURN count(n)",
+    P + "WITH p.city AS c ORDER BY p.n LIMIT 9 WHERE p.n % 2 = 0 RETURN c",
+    P + "WITH p.city AS c ORDER BY p.n WHERE p.n % 20 = 0 RETURN collect(c)",
+    P + "WITH p ORDER BY p.n LIMIT 3 MATCH (p)-[r]->(q) RETURN p.n, r.step, q.n",
+    P + "WHERE p.city IN $cities AND p.n > 50 RETURN p.n",
+    P + "WHERE p.n > 57 RETURN p.n, rand() < 2",
+    P + "WHERE p.n > 57 CALL db.labels() YIELD label RETURN label",
+    P + "WITH id(p) AS i, p.n AS n ORDER BY n LIMIT 2 MATCH (q) WHERE id(q) = i RETURN q.n",
+    P + "UNWIND p.tags AS tag WITH tag, p.n AS n WHERE n > 9 RETURN tag, sum(n)",
+    P + "OPTIONAL MATCH (p)-->(q {city: 'city0'}) RETURN q.n % 3, count(*), count(q)",
+    P + "CALL (p) { MATCH (p)-->(q) RETURN max(q.n) AS m } RETURN sum(m)",
+    P + "WHERE EXISTS { (p)-->({n: 9}) } RETURN p.n, COUNT { (p)--() }, [(p)-[{step: 1}]->(q) | q]",
+    P + "MATCH (q:Person {n: p.n + 1}) RETURN sum(p.n * q.n)",
+    "MATCH (p:Person {n: 5}), (q:Person) WHERE q.n < 3 RETURN p.n, q.n",
+    "MATCH (p:Person)-[r:KNOWS]->(q)-->(s) WHERE r.step = 7 RETURN q.city, sum(s.n), count(*)",
+    "MATCH (p:Person)-[:KNOWS]->() RETURN p.city, count(*)",
+    "MATCH (p:Person {city: 'city1'})-[:KNOWS]->(q) RETURN count(DISTINCT q)",
+    "MATCH ()-[r:KNOWS]->() RETURN r.step, sum(r.weight)",
+    "MATCH (a)-[r:KNOWS {weight: 7}]-(b) RETURN a.n, r, b.n",
+    "MATCH w = (:Person {n: 1})-[:KNOWS*1..2]->() RETURN w",
+    "MATCH w = (p:Person {n: 1})-[:KNOWS*]->(q) RETURN q.city, min(length(w)), count(DISTINCT q)",
+    "MATCH w = shortestPath((p:Person {n: 1})-[*]->(q:Person {n: 30})) RETURN length(w)",
+]
+FAILING = [
+    P + "WHERE p.big > 0 RETURN sum(p.big)",
+    P + "RETURN sum(p.city)",
+    P + "RETURN 1 / (p.n - 9)",
+    P + "RETURN p.n ORDER BY p.n LIMIT $bad",
+    P + "RETURN p.n ORDER BY p.n SKIP $bad LIMIT 3",
+    P + "RETURN percentileDisc(p.n, $bad)",
+]
+LOCAL = [
+    "MATCH (:Person)-[:KNOWS]->(q) RETURN count(DISTINCT q)",
+    "MATCH (p:Person) WHERE p.n > rand() + 59 RETURN p.n",
+    "MATCH (p:Person {n: 1})-[:KNOWS*]->(q) WITH q ORDER BY q.n RETURN DISTINCT q.city",
+    "OPTIONAL MATCH (p:Person {n: 0}) RETURN p.n",
+    "MATCH (p:Person {n: 1}) RETURN p.n AS n UNION ALL RETURN 2 AS n",
+]
+
+
+@pytest.fixture(autouse=True)
+def sharded(monkeypatch):
+    monkeypatch.setattr(sharding, "FORCED", True)
+    monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)  # spreads the nodes
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(store, "TRACKED_COST_MIN", 0)
+    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+
+
+def on_five_servers(scenario) -> None:
+    async def loaded(world):
+        await settle(world, AT_HOME_S)
+        await run(world, LOAD, {"first": 1, "last": PEOPLE, "bytes": b"\0\xff"})
+        await scenario(world)
+
+    play(1, loaded, nodes=5, config=CONFIG)
+
+
+async def run(world, text, parameters=PARAMETERS, **options):
+    return await world.nodes[0].ask(lambda it: it.execute_cypher(text, parameters, **options))
+
+
+def steps(step, name):
+    found = [step] if step.name == name else []
+    return found + [it for child in step.children for it in steps(child, name)]
+
+
+def plain(value):
+    """Return a form that shows types, and hides the last digits of a float."""
+    if isinstance(value, Element):
+        return repr(value.record)
+    if isinstance(value, Path):
+        return plain([value.nodes, value.relationships])
+    if isinstance(value, dict):
+        return plain(sorted(map(list, value.items())))
+    if isinstance(value, list):
+        return list(map(plain, value))
+    return f"{value:.12e}" if isinstance(value, float) else repr(value)
+
+
+def rows_of(text, result):
+    rows = list(map(repr, plain(result.rows)))
+    return rows if "ORDER BY" in text.rpartition("RETURN")[2] else sorted(rows)
+
+
+@contextmanager
+def on_the_store():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(store, "CACHED_COST_MIN", math.inf)
+        yield
+
+
+async def compare(world, texts, *, is_distributed=True):
+    for text in texts:
+        result = await run(world, f"PROFILE {text}")
+        assert bool(steps(result.plan, "Fragment")) == is_distributed, text
+        with on_the_store():
+            assert rows_of(text, result) == rows_of(text, await run(world, text)), text
+
+
+async def sent(world):
+    """Return the bytes of fragments and of gathers that all servers have sent."""
+    metrics = [(await it.ask(lambda cluster: cluster.measure())).columns for it in world.nodes]
+    return sum(it.fragment_bytes for it in metrics), sum(it.gathered_bytes for it in metrics)
+
+
+def test_fragments_give_the_rows_and_errors_of_the_store() -> None:
+    async def scenario(world):
+        await compare(world, DISTRIBUTED)
+        await compare(world, LOCAL, is_distributed=False)
+        for text in FAILING:
+            with pytest.raises(CypherError) as distributed:
+                await run(world, text)
+            with on_the_store(), pytest.raises(CypherError) as local:
+                await run(world, text)
+            assert distributed.value.fields() == local.value.fields(), text
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_an_index_restricts_a_piece_and_a_key_lookup_stays_local() -> None:
+    async def scenario(world):
+        await run(world, "CREATE CONSTRAINT FOR (p:Person) REQUIRE p.n IS UNIQUE")
+        await run(world, "CREATE INDEX FOR (p:Person) ON (p.city)")
+        await run(world, "CREATE INDEX FOR (p:Person) ON (p.score)")
+        await run(world, "CALL db.awaitIndexes()")
+        lookups = [P + "WHERE p.city = 'city1' RETURN p.n", P + "WHERE p.score > 14 RETURN p.n"]
+        await compare(world, 12 * lookups)  # first by the store's index, then by a value index
+        await run(world, P + "WHERE p.n < 9 SET p.city = 'city1', p.score = 99")
+        await compare(world, lookups)
+        await compare(world, ["MATCH (:Person {n: 3})-->(q) RETURN q.n"], is_distributed=False)
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_an_aggregate_and_a_top_k_send_no_more_for_ten_times_the_data() -> None:
+    async def add(world, count):
+        people = "(:Person {n: n, city: 'city' + n % 4, score: n / 4.0})"
+        await run(world, f"UNWIND range(1, {count}) AS n CREATE {people}")
+
+    async def traffic(world):
+        before = await sent(world)
+        await run(world, GROUPED)
+        await run(world, TOP)
+        return [now - then for now, then in zip(await sent(world), before, strict=True)]
+
+    async def scenario(world):
+        await add(world, 140)  # every server then has every group
+        small = await traffic(world)
+        for _ in range(6):
+            await add(world, 300)
+        large = await traffic(world)
+        assert 0 < large[0] <= 1.2 * small[0] < 2_000  # larger numbers take more bytes
+        assert large[1] == small[1] == 0
+
+    on_five_servers(scenario)
+
+
+def test_plans_show_servers_rows_and_bytes() -> None:
+    async def scenario(world):
+        text = "MATCH (p:Person {city: 'city1'})-[:KNOWS]->(q) RETURN q.city, sum(q.n)"
+        profile = (await run(world, f"PROFILE {text}")).plan
+        (fragment,), pieces = steps(profile, "Fragment"), steps(profile, "Piece")
+        assert len(pieces) > 3
+        assert fragment.children == pieces
+        assert sum(int(it.details.split()[0]) for it in pieces) == CONFIG.partition_count
+        assert sum(it.rows for it in pieces) == fragment.rows > 2
+        assert sum(it.rows for it in steps(profile, "NodeScan")) == PEOPLE // 4
+        assert steps(fragment, "Gather")
+        servers = ", ".join(sorted(it.details.split()[3][:-1] for it in pieces))
+        size = sum(int(it.details.split()[-2]) for it in pieces)
+        assert fragment.details == f"by p on {servers}: {size} bytes"
+        (explained,) = steps((await run(world, f"EXPLAIN {text}")).plan, "Fragment")
+        assert explained.details == f"by p on {servers}"
+        assert explained.children[0].name == "Aggregate"
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_large_answers_are_split_and_asked_for_lazily(monkeypatch) -> None:
+    monkeypatch.setattr(fragments, "ANSWER_BYTES_MAX", 60)
+    monkeypatch.setattr(fragments, "_BUCKETS_MAX", 8)
+    wide = P + "RETURN p.n, p.city, p.tags"
+    hub = P + "UNWIND range(1, CASE p.n WHEN 5 THEN 99 ELSE 1 END) AS i RETURN p.n, i"
+
+    async def scenario(world):
+        await compare(world, [wide, hub, GROUPED])
+        whole = steps((await run(world, f"PROFILE {wide}")).plan, "Piece")
+        assert any(it.details.endswith("too large") for it in whole)
+        limited = P + "WITH p.n AS n, p.city AS c, p.tags AS t WITH n, rand() AS r RETURN n LIMIT 1"
+        assert len(steps((await run(world, f"PROFILE {limited}")).plan, "Piece")) < len(whole) / 2
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_the_coordinator_runs_what_cannot_be_sent_or_answered(monkeypatch) -> None:
+    async def scenario(world):
+        odd = await run(world, P + "RETURN max(p.city + $odd)", {"odd": "\ud800"})
+        assert odd.rows == [["city3\ud800"]]
+        monkeypatch.setattr(scatter, "VERSION", "another release")
+        await compare(world, [GROUPED, TOP])
+        assert (await sent(world))[0] == 0
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_pieces_read_the_snapshot_and_the_clock_of_their_statement() -> None:
+    async def scenario(world):
+        before = await run(world, TOTAL)
+        await run(world, P + "SET p.n = 0")
+        earlier = await run(world, f"PROFILE {TOTAL}", as_of=before.timestamp)
+        assert earlier.rows == [[SUM]]
+        assert len(steps(earlier.plan, "NodeScan")) > 3
+        clock = P + "WITH DISTINCT p.n AS n, datetime() AS now RETURN now = datetime()"
+        assert (await run(world, clock)).rows == [[True]]
+        ids = P + "WHERE p.score = 1 RETURN id(p)"
+        assert type((await run(world, ids, integer_ids=True)).rows[0][0]) is int
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_pieces_read_only_the_database_that_their_client_was_authorized_for() -> None:
+    async def scenario(world):
+        await run(world, "CREATE DATABASE other WAIT")
+        await run(world, "USE other UNWIND range(1, 20) AS n CREATE (:Person {n: -n})")
+        used = await run(world, f"PROFILE USE other {TOTAL}")
+        assert used.rows == [[-210]]
+        assert len(steps(used.plan, "NodeScan")) > 1
+        other = await world.nodes[0].ask(lambda it: it.database("other").execute_cypher(TOTAL))
+        assert other.rows == [[-210]]
+        assert (await run(world, TOTAL)).rows == [[SUM]]
+
+    on_five_servers(scenario)
+
+
+@contextmanager
+def stalled_pieces():
+    """Hold every piece before it runs. Yield the servers that hold one, and the release."""
+    waiting, release, run_piece = [], asyncio.Event(), fragment_server._run
+
+    async def stalled(context, call):
+        waiting.append(context.router.node_id)
+        try:
+            await release.wait()
+        finally:
+            waiting.remove(context.router.node_id)
+        return await run_piece(context, call)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(fragment_server, "_run", stalled)
+        yield waiting, release
+
+
+@pytest.mark.full
+def test_a_timeout_and_a_termination_end_the_pieces() -> None:
+    async def scenario(world):
+        with stalled_pieces() as (waiting, _):
+            with pytest.raises(OutcomeUnknown):
+                await run(world, TOTAL, timeout_ms=500)
+            await world.until(lambda: not waiting, 1, "the pieces have timed out")
+            statement = asyncio.ensure_future(run(world, TOTAL))
+            await world.until(lambda: len(waiting) > 3, 5, "the pieces have arrived")
+            listed = await world.nodes[1].ask(lambda it: it.running_transactions())
+            (running,) = listed.transactions
+            await world.nodes[1].ask(lambda it: it.terminate_transaction(running.id))
+            with pytest.raises(Terminated):
+                await statement
+            await world.until(lambda: not waiting, 1, "the pieces are cancelled")
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_the_piece_of_a_server_that_dies_is_counted_once() -> None:
+    async def scenario(world):
+        with stalled_pieces() as (waiting, release):
+            statement = asyncio.ensure_future(run(world, TOTAL))
+            await world.until(lambda: len(waiting) > 3, 5, "the pieces have arrived")
+            await next(it for it in world.nodes[1:] if it.cluster.node.node_id in waiting).crash()
+            release.set()
+            assert (await statement).rows == [[SUM]]
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_a_piece_has_a_memory_limit_and_never_writes() -> None:
+    async def ask(cluster, text, anchor):
+        database = cluster.node.default
+        deadline = asyncio.get_running_loop().time() + 5
+        point = (await database.reads.snapshot(deadline)).point
+        piece = Piece(tuple(database.router.partitions))
+        request = FragmentRequest(text, encode_values({}), anchor, piece, 0, False, 1, 999, False)
+        call = scatter.FragmentCall(scatter.VERSION, point, 5_000, True, request)
+        peer = min(database.router.rpc.peers)
+        return (await database.router.rpc.call(peer, scatter.FRAGMENT, call, deadline)).answer
+
+    async def scenario(world):
+        with pytest.raises(TooLarge, match="too much memory"):
+            await run(
+                world, P + "UNWIND range(1, 900) AS i RETURN max(range(i, i + p.n * 9)), i, p.n"
+            )
+        assert (await sent(world))[0] == 0
+        node = world.nodes[0]
+        for text, anchor in ("CREATE (:Person {n: 1})", 0), ("SHOW USERS", 0), (TOTAL, 1):
+            with pytest.raises(InvalidRequest):
+                await node.ask(lambda it, text=text, anchor=anchor: ask(it, text, anchor))
+        answer = await node.ask(lambda it: ask(it, P + "WHERE p.n < 4 SET p.n = 0", 0))
+        assert answer.rows == 3
+        assert (await run(world, TOTAL)).rows == [[SUM]]
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.parametrize("listed_max", [1_000, pytest.param(0, marks=pytest.mark.full)])
+def test_the_reads_of_pieces_enter_the_read_set(monkeypatch, listed_max) -> None:
+    monkeypatch.setattr(fragment_server, "LISTED_READS_MAX", listed_max)
+    monkeypatch.setattr(results, "ROWS_MAX", 0)  # or a replay would hide harmless conflicts
+    read = "PROFILE MATCH (p:Person {n: 1})-[r:KNOWS {step: 1}]->(q) RETURN q.score"
+    conflicts = {
+        "CREATE (:Other)-[:LIKES]->(:Other)": False,
+        "MATCH (p:Person {n: 40}) SET p.score = 0": not listed_max,
+        "MATCH (p:Person {n: 2}) SET p.score = 0": True,
+        "MATCH (:Person {n: 1})-[r {step: 7}]->() SET r.step = 1": True,
+        "MATCH (p:Person {n: 1}) CREATE (p)-[:KNOWS {step: 1}]->(:Other)": True,
+        "CREATE (:Person {n: 1})": True,
+    }
+
+    async def has_conflict(cluster, write):
+        transaction = cluster.begin_cypher()
+        assert steps((await transaction.run(read)).plan, "Piece")
+        await cluster.execute_cypher(write)
+        try:
+            await transaction.run("CREATE (:Note)")
+            await transaction.commit()
+        except Conflict:
+            return True
+        return False
+
+    async def scenario(world):
+        for write, expected in conflicts.items():
+            found = await world.nodes[0].ask(lambda it, write=write: has_conflict(it, write))
+            assert found == expected, write
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_a_statement_that_writes_scatters_its_reads(monkeypatch) -> None:
+    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", -1e30)
+
+    async def scenario(world):
+        for text in (
+            P + "WHERE p.city = 'city0' SET p.n = p.n + 1",
+            P + "WITH p ORDER BY p.n DESC LIMIT 2 SET p.n = p.n + 100",
+            P + "WITH p.city AS city, count(*) AS n CREATE (:Person {n: n})",
+        ):
+            assert steps((await run(world, f"PROFILE {text}")).plan, "Piece"), text
+        assert (await run(world, TOTAL)).rows == [[SUM + PEOPLE // 4 + 200 + PEOPLE]]
+
+    on_five_servers(scenario)
