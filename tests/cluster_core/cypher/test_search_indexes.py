@@ -4,8 +4,10 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator import sharding
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, SchemaError
 from cluster_core.errors import InvalidRequest, TooLarge
+from cluster_core.search import workers
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -211,3 +213,20 @@ async def test_the_automata_of_a_query_count_against_the_statements_memory():
         assert await value_of(server, WORDS, q="quack~2 AND fix~2") == [1]
         with pytest.raises(TooLarge, match="cypher_memory_bytes_max"):
             await rows_of(server, WORDS, q="quack~2 " * 30)
+
+
+async def test_a_sharded_index_gives_the_same_scores_in_worker_threads(node, monkeypatch):
+    async def scores(name):
+        await rows_of(node, f"CREATE FULLTEXT INDEX {name} FOR (n:Page) ON EACH [n.text]")
+        held = (await local_index(node, name)).current.held
+        search = "CALL db.index.fulltext.queryNodes($name, 'fox w1') YIELD node, score"
+        rows = await rows_of(node, f"{search} RETURN node.k, score ORDER BY node.k", name=name)
+        await rows_of(node, f"DROP INDEX {name}")
+        return held, rows
+
+    await rows_of(node, "UNWIND range(1, 300) AS k CREATE (:Page {k: k, text: 'fox w' + k % 7})")
+    held, expected = await scores("whole")
+    assert (held, len(expected)) == (None, 300)
+    monkeypatch.setattr(sharding, "FORCED", True)
+    monkeypatch.setattr(workers, "INLINE_US_MAX", -1)
+    assert await scores("parts") == ({0, 1}, expected)

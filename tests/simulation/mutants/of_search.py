@@ -8,7 +8,9 @@ from typing import Any
 import pytest
 
 from cluster_core.coordinator.read.version_source import ChangeCursor
+from cluster_core.coordinator.search import sharded
 from cluster_core.coordinator.search.local_index import Content, LocalIndex
+from cluster_core.coordinator.search.local_searcher import LocalSearcher
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
@@ -125,6 +127,33 @@ def reloads_a_replaced_history(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(LocalIndex, "_loaded", reload)
 
 
+def searches_unrequested_partitions(patch: pytest.MonkeyPatch) -> None:
+    """A holder answers for all partitions that it has."""
+    patch.setattr(VersionedRows, "within", lambda _, mask, *__: mask)
+
+
+def scores_by_local_statistics(patch: pytest.MonkeyPatch) -> None:
+    """A holder ignores the statistics of the whole index."""
+    best = LocalSearcher.best
+
+    async def alone(
+        self: LocalSearcher, query: Any, limit: int, extra: Any, totals: Any = ()
+    ) -> Any:
+        return await best(self, query, limit, extra)
+
+    patch.setattr(LocalSearcher, "best", alone)
+
+
+def answers_for_a_missing_partition(patch: pytest.MonkeyPatch) -> None:
+    """A holder claims a partition that has moved to it since its index was built."""
+    answer = sharded._answer
+
+    async def claiming(searches: Any, searcher: Any, _: Any, request: Any) -> Any:
+        return await answer(searches, searcher, request.partitions, request)
+
+    patch.setattr(sharded, "_answer", claiming)
+
+
 def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule, **fields: Any) -> Mutant:
     scenario = partial(schedules.play_searched, schedule)
     fields = {"checker": "schedule", "within": 3} | fields
@@ -195,5 +224,23 @@ MUTANTS = [
         reloads_a_replaced_history,
         "the saved copy of an invalid search index is not loaded",
         schedules.search_a_repaired_replica,
+    ),
+    _seen_by(
+        searches_unrequested_partitions,
+        "a sharded search counts each partition at most once",
+        schedules.search_shards_after_a_move,
+        quick=False,
+    ),
+    _seen_by(
+        answers_for_a_missing_partition,
+        "a sharded search counts each partition at least once",
+        schedules.search_shards_after_a_move,
+        quick=False,
+    ),
+    _seen_by(
+        scores_by_local_statistics,
+        "a full-text score does not depend on the placement",
+        schedules.search_shards_after_a_move,
+        quick=False,
     ),
 ]

@@ -303,6 +303,23 @@ def test_an_index_beyond_the_budget_is_sharded_until_it_has_shrunk():
     play_searched(scenario, 0, nodes=6, config=limited(550_000))
 
 
+def test_a_whole_index_gives_way_to_its_replacement_if_both_do_not_fit(monkeypatch):
+    async def scenario(world):
+        vectors = await filled(world, 120, 1_000, ["near"])
+        metrics = [node.cluster.node.search_metrics for node in world.nodes]
+        whole = metrics[0].size_bytes
+        assert [it.held for node in world.nodes for it in contents(node)] == [None] * 6
+        monkeypatch.setattr(sharding, "FORCED", True)
+        while not all(map(follows_its_replicas, world.nodes)):
+            assert await hits(world.nodes[0], NEAR, k=1, v=vectors[5].tolist()) == [[5, 1.0]]
+            assert all(it.size_bytes <= 550_000 and not it.too_large for it in metrics)
+            await asyncio.sleep(0.2)
+        await asyncio.sleep(SAVED_S)
+        assert sum(it.size_bytes for it in metrics) < 3.1 * whole
+
+    play_searched(scenario, 0, nodes=6, config=limited(550_000))
+
+
 def test_a_server_with_empty_partitions_does_not_try_the_whole_index_again():
     async def scenario(world):
         await filled(world, 30, 1_000, ["near"], is_spread=False)

@@ -10,15 +10,20 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any, Final
 
+import pytest
+
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator import sharding
+from cluster_core.coordinator.search import local_index
+from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import Conflict
 from tests.simulation.clients.search import INDEXES
 from tests.simulation.harness.eager_search import eager_search
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules import divergence
-from tests.simulation.schedules.steps import AT_HOME_S, IDLE, leading, replica_of, settle
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, leading, replica_of, settle, table_of
 
 Schedule = Callable[[World], Coroutine[Any, Any, None]]
 
@@ -169,7 +174,31 @@ async def restart_after_a_missed_divergence(world: World) -> None:
     assert (await searched(node), builds(node)) == ([0], 0), "the new copy is unused"
 
 
+async def search_shards_after_a_move(world: World) -> None:
+    """A whole index is replaced by shards. Then a partition moves to servers that lack it."""
+
+    async def scores() -> list[Any]:
+        search = "CALL db.index.fulltext.queryNodes('words', '0') YIELD node, score"
+        return (await cypher(node, f"{search} RETURN node.x, score ORDER BY node.x")).rows
+
+    await settle(world, AT_HOME_S)
+    node = world.nodes[0]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cid_assignment, "COLOCATED_MAX", 0)
+        await cypher(node, "UNWIND range(1, 40) AS x CREATE (:Doc {x: x, text: '0 ' + x % 3})")
+        await cypher(node, INDEXES["words"])
+        expected = await scores()
+        patch.setattr(sharding, "FORCED", True)
+        await asyncio.sleep(local_index.REPLACE_AFTER_S + SAVED_S)
+        assert await scores() == expected, "sharding changes the hits or their scores"
+        others = [it.name for it in world.nodes if it.name not in table_of(node, 1).nodes]
+        await node.ask(lambda cluster: cluster.change_replicas(0, others))
+        await world.until(lambda: set(table_of(node, 1).nodes) == set(others), 10, "the move")
+        assert await scores() == expected, "a move changes the hits or their scores"
+
+
 _CLUSTERS: Final[dict[Schedule, tuple[int, ClusterConfig]]] = {
+    search_shards_after_a_move: (6, IDLE),
     restart_after_collection: (4, replace(_FORGETFUL, partition_count=1)),
     search_a_repaired_replica: (3, divergence.CONFIG),
     restart_after_a_missed_divergence: (4, divergence.SELDOM),
