@@ -17,6 +17,7 @@ from cluster_core.errors import (
 from cluster_core.graph.model.events import ClusterEvent, EventType
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode
 from tests.simulation.harness.world import SimNode, World, play
+from tests.simulation.schedules.steps import until_rest
 
 pytestmark = [pytest.mark.simulation]
 
@@ -36,17 +37,6 @@ async def put(at: SimNode, count: int) -> None:
     thing = CreateNode(properties={"text": "x" * 1_000})
     things = [BatchOperation(thing)] * count
     await at.ask(lambda cluster: cluster.execute_batch(things))
-
-
-async def until_rest(at: SimNode) -> None:
-    """Wait until no replica move is running or pending."""
-    async with asyncio.timeout(60):
-        while True:
-            status = await at.ask(lambda cluster: cluster.rebalancing())
-            if not status.moving and not status.replicas_left:
-                assert status.seconds_left == 0
-                return
-            await asyncio.sleep(0.1)
 
 
 @pytest.mark.slow

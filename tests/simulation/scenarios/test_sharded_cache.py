@@ -18,9 +18,8 @@ from cluster_core.coordinator.gathers import GatherServer
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.errors import NoLeader
-from tests.simulation.scenarios.test_member_requests import until_rest
 from tests.simulation.schedules.column_cache import play_cached
-from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle, until_rest
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
@@ -139,6 +138,7 @@ def test_a_sharded_cache_answers_like_a_whole_one(monkeypatch, budget):
         assert first.held == own_partitions(node) != set(world.partitions)
         assert 0 < metrics_of(node).property_bytes < metrics_of(whole).property_bytes
         assert sum(metrics_of(it).gathered_rows for it in world.nodes) > 0
+        assert sum(metrics_of(it).fragment_rows for it in world.nodes) == 0
         for change in CHANGES[:2]:
             await run(whole, change)
         assert await answers(node) == await answers(whole)

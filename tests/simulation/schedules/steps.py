@@ -65,6 +65,7 @@ __all__ = [
     "skipped_in",
     "table_of",
     "transact",
+    "until_rest",
     "update",
     "write",
 ]
@@ -132,6 +133,17 @@ async def at_rest(world: World, watch: Watch, history: History | None = None) ->
 
 
 # Finding servers, replicas and leaders.
+
+
+async def until_rest(at: SimNode) -> None:
+    """Wait until no replica move is running or pending."""
+    async with asyncio.timeout(60):
+        while True:
+            status = await at.ask(lambda cluster: cluster.rebalancing())
+            if not status.moving and not status.replicas_left:
+                assert status.seconds_left == 0
+                return
+            await asyncio.sleep(0.1)
 
 
 def named(world: World, name: str) -> SimNode:
