@@ -63,8 +63,15 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
     is_plain = all(isinstance(part, Plain) for part in parts.values())
     if not is_plain and (lazy := _lazy(expression, parts)) is not None:
         return lazy
-    if isinstance(expression, expressions.Property):
-        builder.statement.properties[expression.key] = None
+    match expression:
+        case expressions.Property(_, key):
+            builder.statement.properties[key] = None
+        case (
+            expressions.Call("keys" | "properties")
+            | expressions.MapProjection(everything=True)
+            | expressions.Subscript(Slot(), expressions.Parameter() | expressions.Constant(str()))
+        ):
+            builder.statement.reads_unnamed = True
     return _composed(expression, parts, builder)
 
 

@@ -48,6 +48,8 @@ class Statement:
     """The length of each path or list that is only measured, and so is never built."""
     properties: dict[str, None] = field(default_factory=dict)
     """The names of the properties that expressions read."""
+    reads_unnamed: bool = False
+    """An expression may read properties whose names the text does not show."""
     cost: float = 0.0
     """The estimated cost of all patterns, in the optimizer's unit."""
     scan_cost: float = 0.0

@@ -148,7 +148,7 @@ def _scatter(
     builder.rows, details = inner.rows, f"by {builder.statement.formatter.name(anchor)}"
     stage = partial(Scatter, text, list(info.parameters), anchor, split.outputs, inner.operators)
     builder.add("Fragment", details, stage, binds=split.outputs)
-    return bool(builder.statement.properties)
+    return bool(builder.statement.properties) or builder.statement.reads_unnamed
 
 
 def _around_first_write(

@@ -70,6 +70,8 @@ DISTRIBUTED = [
     P + "WITH p.tags AS t, sum(p.n) AS s WHERE s > 290 RETURN t, s ORDER BY s DESC LIMIT 2",
     P + "RETURN p.n, p.mixed, p.born, p.stay, p.seen, p.home, p.tags, p.bytes, 0.0 / 0 + p.n",
     P + "WHERE p.n < 4 RETURN p, p {.*}, {of: [p]}, id(p), elementId(p)",
+    P + "UNWIND keys(p) AS key RETURN key, count(p[key])",
+    P + "RETURN sum(p['n'])",
     P + "RETURN DISTINCT p.city, p.n % 2",
     P + "RETURN DISTINCT p.city AS c ORDER BY toUpper(c) DESC SKIP 1 LIMIT 2",
     P + "RETURN p ORDER BY p.city, p.n DESC SKIP $skip LIMIT $limit",
