@@ -109,7 +109,10 @@ async def run_fragment(
     limits: LimitConfig,
 ) -> FragmentAnswer:
     """Run a piece for the coordinator of a statement. Raises CacheFailed without the cache."""
-    program = await prepare(request.text, limits, functions.database)
+    try:
+        program = await prepare(request.text, limits, functions.database)
+    except (CypherError, TooLarge):  # the coordinator has other procedures, or higher limits
+        return FragmentAnswer("declined")
     if not isinstance(program, _QueryProgram):
         raise InvalidRequest("only a query has a fragment")
     parameters = decode_parameters(request.parameters)

@@ -14,8 +14,11 @@ from cluster_core.coordinator import sharding
 from cluster_core.coordinator.statements import results
 from cluster_core.coordinator.statements.execution import fragment_server, scatter, store
 from cluster_core.coordinator.statements.writes import cid_assignment
+from cluster_core.cypher import engine
+from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.fragments import FragmentRequest, Piece, encode_values
+from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.cypher.runtime.cached import fragments
 from cluster_core.cypher.values import Element, Path
 from cluster_core.errors import Conflict, InvalidRequest, OutcomeUnknown, Terminated, TooLarge
@@ -278,13 +281,34 @@ def test_large_answers_are_split_and_asked_for_lazily(monkeypatch) -> None:
 
 
 @pytest.mark.full
+def test_a_streamed_result_keeps_its_snapshot_between_pieces(monkeypatch) -> None:
+    monkeypatch.setattr(fragments, "ANSWER_BYTES_MAX", 30)
+    monkeypatch.setattr(result_buffer, "PART_BYTES", 1)
+
+    async def streamed(cluster):
+        parts = [await cluster.execute_cypher(P + "RETURN p.n, p.city", stream=True)]
+        await cluster.execute_cypher(P + "DETACH DELETE p")
+        while parts[-1].rest is not None:
+            parts.append(await parts[-1].rest.next())
+        assert len(parts) > 9
+        assert sorted(row[0] for it in parts for row in it.rows) == list(range(1, PEOPLE + 1))
+
+    on_five_servers(lambda world: world.nodes[0].ask(streamed))
+
+
+@pytest.mark.full
 def test_the_coordinator_runs_what_cannot_be_sent_or_answered(monkeypatch) -> None:
     async def scenario(world):
         odd = await run(world, P + "RETURN max(p.city + $odd)", {"odd": "\ud800"})
         assert odd.rows == [["city3\ud800"]]
-        monkeypatch.setattr(scatter, "VERSION", "another release")
-        await compare(world, [GROUPED, TOP])
+        with monkeypatch.context() as patch:
+            patch.setattr(scatter, "VERSION", "another release")
+            await compare(world, [GROUPED, TOP])
         assert (await sent(world))[0] == 0
+        monkeypatch.setattr(engine, "prepare", lambda _, *rest: prepare("CALL unknown()", *rest))
+        result = await run(world, f"PROFILE {TOTAL}")
+        assert result.rows == [[SUM]]
+        assert {it.details.split()[-1] for it in steps(result.plan, "Piece")} == {"declined"}
 
     on_five_servers(scenario)
 
@@ -441,8 +465,9 @@ def test_a_statement_that_writes_scatters_its_reads(monkeypatch) -> None:
             P + "WHERE p.city = 'city0' SET p.n = p.n + 1",
             P + "WITH p ORDER BY p.n DESC LIMIT 2 SET p.n = p.n + 100",
             P + "WITH p.city AS city, count(*) AS n CREATE (:Person {n: n})",
+            P + "WHERE p.score = 1 CALL (p) { SET p.n = p.n + 1000 } IN TRANSACTIONS",
         ):
             assert steps((await run(world, f"PROFILE {text}")).plan, "Piece"), text
-        assert (await run(world, TOTAL)).rows == [[SUM + PEOPLE // 4 + 200 + PEOPLE]]
+        assert (await run(world, TOTAL)).rows == [[SUM + PEOPLE // 4 + 200 + PEOPLE + 1000]]
 
     on_five_servers(scenario)
