@@ -82,6 +82,13 @@ class AnchorScan(CachedScan):
     async def _has_lost_index(self, search: Search, lookup: Lookup | None) -> bool:
         return False  # the piece is then scanned
 
+    async def _is_exact(self, search: Search, lookup: Lookup | None) -> bool:
+        """A scan that replaces a lost index needs the filter."""
+        view = self.run.graph
+        if lookup is None or not await view.usable_index(search.labels, lookup[0], self.partitions):
+            return False
+        return await super()._is_exact(search, lookup)
+
 
 async def answer_of(
     pipeline: Pipeline, run: ExecutionContext, width: int, outputs: Sequence[int], bytes_max: int

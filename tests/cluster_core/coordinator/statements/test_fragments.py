@@ -9,6 +9,8 @@ from dataclasses import replace
 
 import pytest
 
+from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.coordinator import sharding
 from cluster_core.coordinator.statements import results
@@ -309,6 +311,20 @@ def test_the_coordinator_runs_what_cannot_be_sent_or_answered(monkeypatch) -> No
         result = await run(world, f"PROFILE {TOTAL}")
         assert result.rows == [[SUM]]
         assert {it.details.split()[-1] for it in steps(result.plan, "Piece")} == {"declined"}
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_a_streamed_piece_that_has_lost_its_value_index_is_filtered(monkeypatch) -> None:
+    async def lost(view, *_):
+        await view.begin_streaming()
+        raise CacheFailed("the file is damaged")
+
+    async def scenario(world):
+        monkeypatch.setattr(scatter, "VERSION", "another release")  # only a coordinator streams
+        monkeypatch.setattr(GraphView, "index", lost)
+        await compare(world, [P + "WHERE p.n = 7 RETURN p.n"])
 
     on_five_servers(scenario)
 
