@@ -179,7 +179,7 @@ class _Deviation(Accumulator):
         """Add the mean and the squared distances of ``count`` values (Chan et al., 1979)."""
         if count:
             total, distance = self._count + count, mean - self._mean
-            self._squares += squares + distance * distance * self._count * count / total
+            self._squares += squares + self._count * distance * distance * count / total
             self._count, self._mean = total, self._mean + distance * count / total
 
     def result(self) -> float:

@@ -67,6 +67,7 @@ DISTRIBUTED = [
     P + "WHERE p.n < 0 RETURN p.city, count(*)",
     P + "RETURN sum(p.big), avg(p.big), sum(p.stay), avg(p.stay), sum(p.score)",
     P + "WHERE p.n = 7 RETURN sum(p.stay), avg(p.stay)",
+    P + "RETURN stDev(2.0 ^ 600 + 0 * p.n)",
     P + "RETURN min(p.mixed), max(p.mixed), min(p.born), max(p.seen), max(p.tags), max(p.home)",
     P + "RETURN count(DISTINCT p.city), sum(DISTINCT p.n % 5), avg(DISTINCT p.some), count(*)",
     P + "RETURN p.city, count(DISTINCT p.city), size(collect(DISTINCT p.tags)), sum(p.n) * 2",
