@@ -47,6 +47,7 @@ PAGE_BYTES: Final = 256 << 10
 LARGE_GRAPH_VERSIONS: Final = 20_000
 """For a graph with fewer versions, the cache is built in a tenth of a second."""
 _PAIRS_PER_SLICE: Final = 2_000
+_LAG_S_MAX: Final = 0.5
 _RECORDS_PER_RUN: Final = 256
 _CHANGE_PAIRS: Final = 8
 """Looking up the record of a change takes as long as scanning this many pairs."""
@@ -224,10 +225,15 @@ class VersionSource:
     async def records(
         self, point: ReadPoint, partitions: list[Partition], ids: list[EntityId]
     ) -> AsyncGenerator[list[bytes], None]:
-        """Yield the records at ``point`` of existing entities in local partitions, in runs."""
+        """Yield the records at ``point`` of existing entities in local partitions, in runs.
+
+        Raises TimeoutError if a replica lags, since another can serve them sooner.
+        """
         reads, time_slice, distinct = self._reads, TimeSlice(_PAIRS_PER_SLICE), set(partitions)
         replicas = reads.require_histories(distinct, point.timestamp)
         for partition in reads.unsettled(distinct, point):
+            async with asyncio.timeout(_LAG_S_MAX):
+                await reads.wait_applied(partition, point.applied[partition])
             await self._settle(partition, point)
         records, size = list[bytes](), 0
         for done, (partition, entity) in enumerate(zip(partitions, ids, strict=True), 1):

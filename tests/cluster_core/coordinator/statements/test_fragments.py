@@ -331,6 +331,30 @@ def test_a_streamed_piece_that_has_lost_its_value_index_is_filtered(monkeypatch)
 
 
 @pytest.mark.full
+def test_a_lagging_holder_delays_the_gathers_of_a_statement_briefly_and_once(monkeypatch) -> None:
+    monkeypatch.setattr("cluster_core.columns.view._GATHERED_ROWS_MAX", 10)
+    total = "OPTIONAL MATCH ()-[r:KNOWS]->() RETURN sum(r.{})"
+
+    async def scenario(world):
+        await run(world, total.format("weight"))
+        database, waits = world.nodes[0].cluster.node.default, []
+        foreign = set(database.router.partitions) - database.sharding.held()
+        holder = min(database.sharding.holders(foreign))
+        (node,) = (it.cluster.node for it in world.nodes if it.cluster.node.node_id == holder)
+
+        async def lagging(partition, index):
+            waits.append(partition)
+            await asyncio.Event().wait()
+
+        monkeypatch.setattr(node.default.reads, "unsettled", lambda partitions, _: [*partitions])
+        monkeypatch.setattr(node.default.reads, "wait_applied", lagging)
+        assert (await run(world, total.format("step"), timeout_ms=2_000)).rows == [[8 * PEOPLE]]
+        assert len(waits) == 1
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
 def test_pieces_read_the_snapshot_and_the_clock_of_their_statement() -> None:
     async def scenario(world):
         before = await run(world, TOTAL)
