@@ -121,6 +121,10 @@ async def run_fragment(
         return await program.run_piece(request, run)
     except CypherError as error:
         return FragmentAnswer(Failure.of(error))
+    except TooLarge as error:
+        if error.extra.get("name") != "cypher_memory_bytes_max":
+            raise
+        return FragmentAnswer("too large")  # a partial state may be larger than the merged one
     finally:
         run.close()
 

@@ -436,7 +436,30 @@ def test_the_piece_of_a_server_that_dies_is_counted_once() -> None:
 
 
 @pytest.mark.full
-def test_a_piece_has_a_memory_limit_and_never_writes() -> None:
+def test_a_piece_that_exceeds_the_memory_limit_of_its_server_is_split(monkeypatch) -> None:
+    """It groups by all DISTINCT arguments together, where the local plan has a set for each."""
+    text = P + "RETURN count(DISTINCT p.n), count(DISTINCT p.city), count(*)"
+    run_fragment = fragment_server.run_fragment
+
+    async def limited(request, store, functions, governor, limits):
+        if request.piece.buckets == 1:
+            limits = replace(limits)
+            object.__setattr__(limits, "cypher_memory_bytes_max", 1)  # below its valid range
+        return await run_fragment(request, store, functions, governor, limits)
+
+    async def scenario(world):
+        result = await run(world, f"PROFILE {text}")
+        assert result.rows == [[PEOPLE, 4, PEOPLE]]
+        assert any(it.details.endswith("too large") for it in steps(result.plan, "Piece"))
+
+    monkeypatch.setattr(fragment_server, "run_fragment", limited)
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_a_piece_has_a_memory_limit_and_never_writes(monkeypatch) -> None:
+    monkeypatch.setattr(fragments, "_BUCKETS_MAX", 1)
+
     async def ask(cluster, text, anchor):
         database = cluster.node.default
         deadline = asyncio.get_running_loop().time() + 5
@@ -452,7 +475,6 @@ def test_a_piece_has_a_memory_limit_and_never_writes() -> None:
             await run(
                 world, P + "UNWIND range(1, 900) AS i RETURN max(range(i, i + p.n * 9)), i, p.n"
             )
-        assert (await sent(world))[0] == 0
         node = world.nodes[0]
         for text, anchor in ("CREATE (:Person {n: 1})", 0), ("SHOW USERS", 0), (TOTAL, 1):
             with pytest.raises(InvalidRequest):
