@@ -146,11 +146,14 @@ class ShardedSearcher:
         self, wanted: list[Partition], limit: int, totals: list[int], deadline: float
     ) -> SearchRequest:
         partition_of, chosen = self._router.partitions.of, set(wanted)
+        query = cast("str | list[float]", self._query.query)  # it has been parsed
+        if isinstance(query, str):  # no message can have a lone surrogate
+            query = query.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
         return SearchRequest(
             self._index.definition.id,
             self._point,
             wanted,
-            cast("str | list[float]", self._query.query),  # it has been parsed
+            query,
             self._query.analyzer,
             [identity for identity in self._hidden if partition_of(identity[-ID_BYTES:]) in chosen],
             limit,

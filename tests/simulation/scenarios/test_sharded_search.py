@@ -162,6 +162,18 @@ def test_scores_equal_the_unsharded_ones_for_any_placement(monkeypatch):
     play_searched(scenario, 0, nodes=6, config=CONFIG)
 
 
+def test_a_query_may_have_a_lone_surrogate(monkeypatch):
+    async def scenario(world):
+        await filled(world, names=["words"])
+        expected = await hits(world.nodes[0], text="w0 \ud800")
+        monkeypatch.setattr(sharding, "FORCED", True)
+        await asyncio.sleep(REPLACED_S)
+        assert follows_its_replicas(world.nodes[0])
+        assert await hits(world.nodes[0], text="w0 \ud800") == expected != []
+
+    play_searched(scenario, 0, config=CONFIG)
+
+
 def test_the_graphs_of_the_holders_find_the_nearest_vectors(forced, monkeypatch):
     async def scenario(world):
         vectors, found = await filled(world, 1_500, 16, ["near"]), 0
