@@ -28,11 +28,12 @@ from cluster_core.cypher.fragments import (
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.cached.scans import CachedScan, Lookup
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, PieceUsage, ResourceUsage
+from cluster_core.cypher.runtime.expressions.entity_lookup import entities_of
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Pipeline, flow_batches
 from cluster_core.cypher.runtime.vectors import typed_values
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Search
-from cluster_core.cypher.values import Element
+from cluster_core.cypher.values import Element, Node
 from cluster_core.scan.plan import Comparison
 
 __all__ = ["AnchorScan", "Scatter", "answer_of"]
@@ -181,6 +182,9 @@ class Scatter(BatchStage):
             self.keep(decoded_bytes := len(data) + ITEM_BYTES * count * len(columns))
             await run.spend(count + len(data) // _BYTES_PER_WORK)
             vectors = dict(zip(self.outputs, map(typed_values, columns), strict=True))
+            for slot, values in zip(self.outputs, columns, strict=True):
+                if type(values[0]) is Node:  # as numbers, they take little memory to group or sort
+                    vectors[slot] = await entities_of(run.graph, vectors[slot]) or vectors[slot]
             yield ColumnBatch(count, len(self.seed), vectors)
             self.keep(-decoded_bytes)
         self.release()

@@ -245,6 +245,18 @@ def test_an_aggregate_and_a_top_k_send_no_more_for_ten_times_the_data() -> None:
     on_five_servers(scenario)
 
 
+@pytest.mark.full
+def test_the_nodes_of_pieces_take_no_more_memory_than_local_ones() -> None:
+    async def scenario(world):
+        for _ in range(20):
+            await run(world, "UNWIND range(1, 300) AS n CREATE (:Item {n: n})")
+        result = await run(world, "PROFILE MATCH (i:Item) WHERE i.n > 0 RETURN count(DISTINCT i)")
+        assert result.rows == [[6_000]]
+        assert steps(result.plan, "Piece")
+
+    on_five_servers(scenario)
+
+
 def test_plans_show_servers_rows_and_bytes() -> None:
     async def scenario(world):
         text = "MATCH (p:Person {city: 'city1'})-[:KNOWS]->(q) RETURN q.city, sum(q.n)"
