@@ -243,7 +243,7 @@ class _QueryProgram:
             run.store = cast("Store", CachedStore(store, view))
             split = None
             if view.generation.held is not None:
-                split, run.store_cost = self._split, cost or 0.0
+                split, run.store_cost = self._split, max(cost or 0.0, 0.0)
             cached_plan = await self._cached_plan(store, stats, split)
             try:
                 return await self._first_part(cached_plan, run, columns, stream=stream)
