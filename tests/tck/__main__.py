@@ -15,8 +15,10 @@ import random
 import sys
 import traceback
 from collections import Counter
+from dataclasses import replace
+from itertools import cycle
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 from unittest.mock import patch
 
 from pytest import MonkeyPatch  # noqa: PT013
@@ -28,15 +30,22 @@ from cluster_core.cypher import engine
 from cluster_core.search.workers import SearchRuntime
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.eager_cache import ANY_SAVING, shrink_files
+from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of
 from tests.simulation.harness.loop import SimLoop
+from tests.simulation.harness.world import World
 from tests.tck.scenarios import Scenario, scenarios_in
 from tests.tck.trial import Trial
 
 __all__ = ["main"]
 
 FAILING: Final = Path(__file__).with_name("failing.txt")
-CACHE_BYTES: Final = {"on": 1 << 30, "off": 0, "evicting": 300, "reopened": 1 << 30}
-"""The third holds a few rows."""
+CACHE_BYTES: Final = {
+    "on": 1 << 30,
+    "off": 0,
+    "evicting": 300,  # a few rows
+    "reopened": 1 << 30,
+    "sharded": 1 << 30,
+}
 
 
 async def _started(config: ClusterConfig) -> KotobaCluster:
@@ -48,23 +57,48 @@ async def _started(config: ClusterConfig) -> KotobaCluster:
     return node
 
 
+async def _run(trial: Trial, scenario: Scenario, failures: dict[str, str]) -> None:
+    try:
+        await trial.run(scenario)
+    except Exception as error:
+        is_told = isinstance(error, AssertionError) and error.args
+        failures[scenario.name] = str(error) if is_told else traceback.format_exc(limit=-2)
+
+
 async def _failures(
     folder: Path, scenarios: list[Scenario], config: ClusterConfig, *, reopens: bool
 ) -> dict[str, str]:
     """Run the scenarios and return the reason for each failure, by name."""
-    failures = {}
+    failures: dict[str, str] = {}
     node = await _started(config)
     for scenario in scenarios:
-        trial = Trial(node, folder, reopens=reopens)
-        try:
-            await trial.run(scenario)
-        except Exception as error:
-            is_told = isinstance(error, AssertionError) and error.args
-            failures[scenario.name] = str(error) if is_told else traceback.format_exc(limit=-2)
+        await _run(trial := Trial(node, folder, reopens=reopens), scenario, failures)
         if not trial.left_empty:
             await node.stop()
             node = await _started(config)
     await node.stop()
+    return failures
+
+
+async def _sharded_failures(
+    folder: Path, scenarios: list[Scenario], config: ClusterConfig, *, is_whole: bool
+) -> dict[str, str]:
+    """The same on three servers with one replica of each partition, which coordinate in turn."""
+    failures: dict[str, str] = {}
+    loop = cast("SimLoop", asyncio.get_running_loop())
+    world = World(loop, 0, nodes=3, config=replace(config, replication_factor=1))
+    try:
+        world.start_all()
+        await world.until_ready()
+        for scenario, server in zip(scenarios, cycle(world.nodes), strict=False):
+            await _run(trial := Trial(server.cluster, folder), scenario, failures)
+            if not trial.left_empty:
+                await server.cluster.execute_cypher("MATCH (n) DETACH DELETE n")
+        print(traffic := traffic_of(world))
+        assert not is_whole or min(traffic) > 0, "no fragment or no gather has left a server"
+        assert not loop.failures, "\n".join(loop.failures)
+    finally:
+        await world.close()
     return failures
 
 
@@ -93,11 +127,18 @@ def main(arguments: list[str]) -> int:
     with no_thread, MonkeyPatch.context() as small, asyncio.Runner(loop_factory=SimLoop) as runner:
         if asked.cache in ("evicting", "reopened"):
             shrink_files(small)
+        if asked.cache in ("evicting", "reopened", "sharded"):
             small.setattr(store, "CACHED_COST_MIN", 0)
             small.setattr(store, "TRACKED_COST_MIN", 0)
             small.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
-        reopens = asked.cache == "reopened"
-        failures = runner.run(_failures(asked.folder, scenarios, config, reopens=reopens))
+        if asked.cache == "sharded":
+            small.setattr(store, "PATIENCE_S_MIN", 30)
+            with forced_sharding():
+                work = _sharded_failures(asked.folder, scenarios, config, is_whole=not asked.only)
+                failures = runner.run(work)
+        else:
+            reopens = asked.cache == "reopened"
+            failures = runner.run(_failures(asked.folder, scenarios, config, reopens=reopens))
     known = {line.partition("#")[0].strip() for line in FAILING.read_text().splitlines()}
     surprises = [one for one in scenarios if (one.name in failures) != (one.name in known)]
     for one in surprises:

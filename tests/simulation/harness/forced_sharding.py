@@ -1,0 +1,55 @@
+"""Shards the caches and search indexes of graphs that would fit, and measures the traffic."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import NamedTuple
+
+import pytest
+
+from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.coordinator import column_cache, gathers, sharding
+from cluster_core.coordinator.search import local_index
+from cluster_core.coordinator.statements.writes import cid_assignment
+from cluster_core.cypher.runtime.cached import fragments
+from tests.simulation.harness.world import World
+
+__all__ = ["Traffic", "forced_sharding", "traffic_of"]
+
+
+@contextmanager
+def forced_sharding(*, small_answers: bool = False) -> Iterator[None]:
+    """Shard every database, spread new vertices, and follow replica moves within a second.
+
+    With ``small_answers``, a few rows split a piece of a fragment, or end a gather's response.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sharding, "FORCED", True)
+        patch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)
+        patch.setattr(column_cache, "RESHARD_S", 0.5)
+        patch.setattr(local_index, "REPLACE_AFTER_S", 0.5)
+        if small_answers:
+            patch.setattr(fragments, "ANSWER_BYTES_MAX", 12)
+            patch.setattr(fragments, "_SPLIT_FACTOR", 2)
+            patch.setattr(fragments, "_BUCKETS_MAX", 4)
+            patch.setattr(gathers, "RESPONSE_BYTES", 1)
+            patch.setattr(gathers, "_RUN_ROWS", 1)
+        yield
+
+
+class Traffic(NamedTuple):
+    """The rows that servers have sent to each other."""
+
+    fragment_rows: int
+    gathered_rows: int
+
+    @classmethod
+    def of(cls, servers: Iterable[ColumnCacheMetrics]) -> Traffic:
+        counts = [(it.fragment_rows, it.gathered_rows) for it in servers]
+        return cls(*map(sum, zip((0, 0), *counts, strict=True)))
+
+
+def traffic_of(world: World) -> Traffic:
+    """Add up the metrics of the running servers."""
+    return Traffic.of(it.founded.column_metrics for it in world.nodes if it.founded is not None)
