@@ -64,34 +64,39 @@ async def graph_of(node):
     )
 
 
+async def compare_writes(cached, stored, random):
+    """Return how often each statement has read the cache."""
+    nodes = [{"k": k, "v": random.choice(VALUES)} for k in range(12)]
+    edges = [[random.randrange(12), random.randrange(12), random.choice(VALUES)] for _ in range(40)]
+    for node in (cached, stored):
+        await rows_of(node, "UNWIND $all[..8] AS v CREATE (a:A) SET a = v", all=nodes)
+        await rows_of(node, "UNWIND $all[8..] AS v CREATE (a:B) SET a = v", all=nodes)
+        await rows_of(
+            node,
+            """UNWIND $all AS e MATCH (a {k: e[0]}), (b {k: e[1]})
+            CREATE (a)-[:T {v: e[2]}]->(b)""",
+            all=edges,
+        )
+    metrics, views = cached.node.column_metrics, {}
+    for statement in random.sample(WRITES, len(WRITES)):
+        given, hits = {"k": random.randrange(12), "v": random.choice(VALUES)}, metrics.hits
+        found = await outcome(cached, statement, given)
+        views[statement] = metrics.hits - hits
+        assert found == await outcome(stored, statement, given), statement
+        assert await graph_of(cached) == await graph_of(stored), statement
+    return views
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 async def test_writes_after_cached_reads_agree_with_the_store(seed, monkeypatch):
     monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
     monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
-    random = Random(seed)
-    nodes = [{"k": k, "v": random.choice(VALUES)} for k in range(12)]
-    edges = [[random.randrange(12), random.randrange(12), random.choice(VALUES)] for _ in range(40)]
     async with (
         single_node(ClusterConfig(partition_count=2)) as cached,
         single_node(ClusterConfig(partition_count=2, storage=NO_CACHE)) as stored,
     ):
-        for node in (cached, stored):
-            await rows_of(node, "UNWIND $all[..8] AS v CREATE (a:A) SET a = v", all=nodes)
-            await rows_of(node, "UNWIND $all[8..] AS v CREATE (a:B) SET a = v", all=nodes)
-            await rows_of(
-                node,
-                """UNWIND $all AS e MATCH (a {k: e[0]}), (b {k: e[1]})
-                CREATE (a)-[:T {v: e[2]}]->(b)""",
-                all=edges,
-            )
-        metrics = cached.node.column_metrics
-        for statement in random.sample(WRITES, len(WRITES)):
-            given, hits = {"k": random.randrange(12), "v": random.choice(VALUES)}, metrics.hits
-            found = await outcome(cached, statement, given)
-            assert metrics.hits == hits + 1, statement
-            assert found == await outcome(stored, statement, given), statement
-            assert await graph_of(cached) == await graph_of(stored), statement
+        assert await compare_writes(cached, stored, Random(seed)) == dict.fromkeys(WRITES, 1)
 
 
 @pytest.fixture

@@ -113,6 +113,32 @@ async def check(node, statement, as_of):
     assert found == expected, f"{statement.text} with {statement.parameters}"
 
 
+def shorten_batches(monkeypatch):
+    shrink = Generation.shrink
+    monkeypatch.setattr(Generation, "shrink", lambda self, _: shrink(self, 0))
+    monkeypatch.setattr(builder, "_batch_rows", lambda _: 3)
+    monkeypatch.setattr(builder, "TAIL_ROWS_MIN", 40)
+    monkeypatch.setattr(view, "LIGHT_GROWTH", 1)
+    shrink_files(monkeypatch)
+    monkeypatch.setattr(properties, "DICTIONARY_SHARE", (1 << 30) // 300)
+    monkeypatch.setattr(adjacency, "_FILTERED_MIN", 1)
+    monkeypatch.setattr(accumulators, "RUN_ROWS_MIN", 1)
+    for module in (flat, grouping):
+        monkeypatch.setattr(module, "REPEATED_ROWS_MIN", 2)
+
+
+async def compare_statements(node, random, sparse):
+    await create(node, random, sparse)
+    history = []
+    for _ in range(4):
+        now = (await node.execute_cypher("MATCH (n) RETURN count(*)")).timestamp
+        history.append((now, await graph_of(node)))
+        for _ in range(25):
+            as_of, graph = random.choice([*history, *[(None, history[-1][1])] * 4])
+            await check(node, Statement(random, graph), as_of)
+        await change(node, random, sparse, 8)
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("patient_statements")
 @pytest.mark.parametrize("mode", MODES)
@@ -120,30 +146,12 @@ async def check(node, statement, as_of):
 async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch):
     monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
     if mode == MODES[1]:
-        shrink = Generation.shrink
-        monkeypatch.setattr(Generation, "shrink", lambda self, _: shrink(self, 0))
-        monkeypatch.setattr(builder, "_batch_rows", lambda _: 3)
-        monkeypatch.setattr(builder, "TAIL_ROWS_MIN", 40)
-        monkeypatch.setattr(view, "LIGHT_GROWTH", 1)
-        shrink_files(monkeypatch)
-        monkeypatch.setattr(properties, "DICTIONARY_SHARE", (1 << 30) // 300)
-        monkeypatch.setattr(adjacency, "_FILTERED_MIN", 1)
-        monkeypatch.setattr(accumulators, "RUN_ROWS_MIN", 1)
-        for module in (flat, grouping):
-            monkeypatch.setattr(module, "REPEATED_ROWS_MIN", 2)
+        shorten_batches(monkeypatch)
     if mode == MODES[3]:
         monkeypatch.setattr(evaluators, "KERNEL_ROWS_MIN", 1)
     random, is_cached = Random(f"{seed} {mode}"), not mode.startswith("store")
     storage = StorageConfig(column_cache_bytes_max=1 << 30 if is_cached else 0)
     async with single_node(ClusterConfig(partition_count=3, storage=storage)) as node:
-        await create(node, random, sparse := seed % 2)
-        history = []
-        for _ in range(4):
-            now = (await node.execute_cypher("MATCH (n) RETURN count(*)")).timestamp
-            history.append((now, await graph_of(node)))
-            for _ in range(25):
-                as_of, graph = random.choice([*history, *[(None, history[-1][1])] * 4])
-                await check(node, Statement(random, graph), as_of)
-            await change(node, random, sparse, 8)
+        await compare_statements(node, random, seed % 2)
         hits = (await node.measure()).columns.hits
         assert hits > 70 if is_cached else hits == 0

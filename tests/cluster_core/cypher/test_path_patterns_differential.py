@@ -51,6 +51,12 @@ async def check(node, pattern):
     return bool(rows)
 
 
+async def compare_patterns(node, random):
+    await create(node, edges := random_edges(random))
+    patterns = [Pattern(random, edges, selects=i % 3 > 0) for i in range(60)]
+    assert sum([await check(node, it) for it in patterns]) > 5
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("seed", range(SEEDS))
@@ -62,7 +68,5 @@ async def test_random_path_patterns_agree_with_brute_force(seed, storage, monkey
         monkeypatch.setattr(select_paths, "_BATCH_HOPS", 5)
     random = Random(f"{seed} {storage}")
     async with single_node(ClusterConfig(partition_count=2, storage=STORAGES[storage])) as node:
-        await create(node, edges := random_edges(random))
-        patterns = [Pattern(random, edges, selects=i % 3 > 0) for i in range(60)]
-        assert sum([await check(node, it) for it in patterns]) > 5
+        await compare_patterns(node, random)
         assert ((await node.measure()).columns.hits > 0) == (storage == "cache")

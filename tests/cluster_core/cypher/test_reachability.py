@@ -121,6 +121,16 @@ async def check(node, pattern, form):
     return any("Reach" in step.name for step in await plan_of(node, f"EXPLAIN {statement}"))
 
 
+async def compare_searches(node, random):
+    """Return the number of statements that were planned as searches."""
+    await create(node, edges := random_edges(random))
+    searched = 0
+    for index in range(60):
+        pattern = Pattern(random, edges, selects=False, for_search=True)
+        searched += await check(node, pattern, index % 3)
+    return searched
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("seed", range(SEEDS))
@@ -128,12 +138,7 @@ async def test_searches_agree_with_brute_force(seed, storage, monkeypatch):
     monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
     random = Random(f"reach {seed} {storage}")
     async with single_node(ClusterConfig(partition_count=2, storage=STORAGES[storage])) as node:
-        await create(node, edges := random_edges(random))
-        searched = 0
-        for index in range(60):
-            pattern = Pattern(random, edges, selects=False, for_search=True)
-            searched += await check(node, pattern, index % 3)
-        assert searched > 10
+        assert await compare_searches(node, random) > 10
 
 
 @pytest.mark.slow
