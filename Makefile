@@ -24,7 +24,7 @@ HASH_SEED ?= 0
 SEEDED := PYTHONHASHSEED=$(HASH_SEED) $(BIN)/python
 PYTEST := $(SEEDED) -m pytest --durations 10
 PARALLEL := -n 2 --dist worksteal
-SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --tenant-every 11
+SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --tenant-every 11 --sharded-every 9
 
 # Prerequisites that may be missing; tests/prerequisites.py has their names.
 export WAIVE
@@ -51,7 +51,7 @@ help:
 	@echo "make sim-ci           simulate the regression seeds, and six fixed ones"
 	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
-	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened"
+	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded"
 	@echo "make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
@@ -169,7 +169,7 @@ else
 endif
 
 tck-all: $(READY)
-	@for cache in on off evicting reopened; do $(MAKE) --no-print-directory tck CACHE=$$cache || exit; done
+	@for cache in on off evicting reopened sharded; do $(MAKE) --no-print-directory tck CACHE=$$cache || exit; done
 
 manual: $(READY)
 	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'

@@ -17,6 +17,7 @@ import time
 from itertools import count
 
 from tests.simulation.campaign import Campaign, Play, regressions
+from tests.simulation.harness.world import SIM_CONFIG
 from tests.simulation.runs import Plan
 
 
@@ -84,6 +85,7 @@ def parser() -> argparse.ArgumentParser:
     add("--backups", action="store_true", help="backups are made all the while")
     add("--large-statements", action="store_true", help="statements use write sets and segments")
     add("--tenant-every", type=int, default=0, help="every nth seed uses a second database")
+    add("--sharded-every", type=int, default=0, help="every nth seed shards caches and searches")
     add("--ids", type=int, default=usual.ids, help="so few, that CIDs meet which begin alike")
     add("--only", default="", help="the kinds of faults wanted, with commas: crash,pause")
     return made
@@ -91,8 +93,10 @@ def parser() -> argparse.ArgumentParser:
 
 def plan_of(options: argparse.Namespace, seed: int) -> Plan:
     tenant = bool(options.tenant_every) and not seed % options.tenant_every
+    sharded = bool(options.sharded_every) and not (seed + 1) % options.sharded_every
+    nodes = options.nodes[seed % len(options.nodes)]
     return Plan(
-        nodes=options.nodes[seed % len(options.nodes)],
+        nodes=max(nodes, SIM_CONFIG.replication_factor + 1) if sharded else nodes,
         seconds=options.seconds,
         clients=options.clients,
         bank_clients=options.bank_clients,
@@ -109,6 +113,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         backups=options.backups and not tenant,  # their audit knows only neo4j
         large_statements=options.large_statements,
         tenant=tenant,
+        sharded=sharded,
         only=tuple(kind for kind in options.only.split(",") if kind),
     )
 

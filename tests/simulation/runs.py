@@ -17,7 +17,12 @@ from tests.simulation.checks.past import compare_past
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.backups import BackupClient
 from tests.simulation.clients.bank import Bank, BankClient
-from tests.simulation.clients.cypher import CachedReader, CypherClient, CypherHistory
+from tests.simulation.clients.cypher import (
+    CachedReader,
+    CypherClient,
+    CypherHistory,
+    ShardedReader,
+)
 from tests.simulation.clients.detach import HUB_LIMITS, DetachClient, Hubs
 from tests.simulation.clients.edge_batches import EdgeBatchClient, EdgeBatchHistory
 from tests.simulation.clients.feed_reader import FeedReader
@@ -29,6 +34,7 @@ from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.eager_search import eager_search
+from tests.simulation.harness.forced_sharding import forced_sharding
 from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.large_statements import low_thresholds, with_small_segments
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
@@ -73,6 +79,7 @@ class Plan:
     backups: bool = False
     large_statements: bool = False
     tenant: bool = False
+    sharded: bool = False
     only: tuple[str, ...] = ()
 
     def command(self, seed: int) -> str:
@@ -99,6 +106,7 @@ class Plan:
         words += [" --backups"] if self.backups else []
         words += [" --large-statements"] if self.large_statements else []
         words += [" --tenant-every 1"] if self.tenant else []
+        words += [" --sharded-every 1"] if self.sharded else []
         only = f" --only {','.join(self.only)}" if self.only else ""
         return f"python -m tests.simulation --first {seed}{''.join(words)}{only}"
 
@@ -157,6 +165,7 @@ def run(
     backups: bool = False,
     large_statements: bool = False,
     tenant: bool = False,
+    sharded: bool = False,
     only: Collection[str] = (),
 ) -> Run:
     """Run ``seed``. Any failure raises an AssertionError whose message starts with the seed.
@@ -174,6 +183,8 @@ def run(
     - ``large_statements``: statements commit as write sets and in segments, and delete hubs
       (``large_statements.py``).
     - ``tenant``: the workloads use a second database, beside a busy ``neo4j`` (``neighbour.py``).
+    - ``sharded``: servers keep properties and search indexes only for their own replicas, and
+      with an even seed send small answers (``forced_sharding.py``).
     - ``detach_clients`` delete vertices with three or more edges in chunks (``detach.py``).
     - ``unique_key_clients`` address vertices by unique key (``unique_keys.py``).
     - ``edge_batch_clients`` send batches of edges (``edge_batches.py``).
@@ -201,6 +212,7 @@ def run(
         backups=backups,
         large_statements=large_statements,
         tenant=tenant,
+        sharded=sharded,
         only=tuple(only),
     )
     config = _config(seed, impatient=impatient)
@@ -252,7 +264,7 @@ def run(
             for number in range(1, cypher_clients + 1)
         ]
         workers += [
-            CachedReader(
+            (ShardedReader if sharded else CachedReader)(
                 cypher_history, world, f"viewer{number}", home=world.nodes[-number % nodes]
             )
             for number in range(1, cached_readers + 1)
@@ -282,6 +294,7 @@ def run(
             few_ids(ids),
             eager_cache(for_writes=True) if cached_readers else nullcontext(),
             eager_search() if search_clients else nullcontext(),
+            forced_sharding(small_answers=seed % 2 == 0) if sharded else nullcontext(),
             low_thresholds() if large_statements else nullcontext(),
         ):
             world = simulate(seed, scenario, nodes=nodes, config=config)

@@ -16,6 +16,7 @@ from tests.simulation.runs import Plan
     [
         Plan(),
         Plan(nodes=5, seconds=8, pace=0.3),
+        Plan(nodes=5, sharded=True),
         Plan(clients=0, bank_clients=5, only=("crash", "pause")),
     ],
 )

@@ -19,6 +19,7 @@ from functools import partial
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.errors import Conflict, TooLarge
@@ -28,7 +29,7 @@ from tests.simulation.checks.replay import Happened, replay
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
 from tests.simulation.harness.world import SimNode, World
 
-__all__ = ["CachedReader", "CypherClient", "CypherHistory"]
+__all__ = ["CachedReader", "CypherClient", "CypherHistory", "ShardedReader"]
 
 CELLS: Final = 3
 NAMES: Final = ("red", "green")
@@ -99,6 +100,8 @@ class CypherHistory:
     """
     cached: int = 0
     """The statements of :class:`CachedReader` during which their server's cache had a hit."""
+    metrics: dict[int, ColumnCacheMetrics] = field(default_factory=dict)
+    """Those of each process that a :class:`ShardedReader` has seen, by identity."""
 
 
 class CypherClient(Client):
@@ -362,3 +365,44 @@ class CachedReader(CypherClient):
             return [sorted(result.rows[0][0])], result.timestamp, False
 
         await self._record(self._begun(name, [step]), request, is_keyed=False, has_receipt=False)
+
+
+class ShardedReader(CachedReader):
+    """Also reads what fragments merge, and properties that only a gather can supply."""
+
+    async def _do_something(self) -> None:
+        for node in self.world.nodes:
+            if node.founded is not None:
+                metrics = node.founded.column_metrics
+                self.cypher_history.metrics[id(metrics)] = metrics
+        await super()._do_something()
+
+    def _some_read(self) -> _Step:
+        if self.random.random() < 0.3:
+            return super()._some_read()
+        things = "MATCH (t:Cell|Tag|Badge)"
+
+        def numbers(graph: _Graph) -> list[int]:
+            return sorted(graph.cells + [n for label in LABELS for n in graph.all_of(0, label)])
+
+        def edges(graph: _Graph) -> list[int]:
+            return [n for cell in range(CELLS) for n in graph.all_of(0, cell)]
+
+        def sums_by_target(graph: _Graph) -> list[int]:
+            found = [(n, graph.all_of(1, cell)) for cell, n in enumerate(graph.cells)]
+            return sorted(n * len(weights) + sum(weights) for n, weights in found if weights)
+
+        reads: list[tuple[str, Callable[[_Graph], list[int]]]] = [
+            (f"{things} WITH sum(t.n) + count(*) AS n", lambda g: [sum(n + 1 for n in numbers(g))]),
+            (f"{things} WITH t.n AS n ORDER BY n SKIP 1 LIMIT 3", lambda g: numbers(g)[1:4]),
+            (f"{things} WITH DISTINCT t.n AS n", lambda g: sorted(set(numbers(g)))),
+            ("MATCH ()-[e:NEAR]->() WITH e.n AS n", lambda g: sorted(edges(g))),
+            ("MATCH (t:Cell)<-[e:NEAR]-() WITH t, sum(t.n + e.n) AS n", sums_by_target),
+            (
+                "MATCH (a:Cell), (b:Cell) WITH a.n - b.n AS n",
+                lambda g: sorted(a - b for a in g.cells for b in g.cells),
+            ),
+            (f"OPTIONAL {things} WITH t.n AS n", numbers),  # it has no fragment
+        ]
+        text, means = self.random.choice(reads)
+        return _Step(text, "n", {}, means, writes=False)
