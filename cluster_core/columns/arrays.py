@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
@@ -18,6 +18,7 @@ __all__ = [
     "Spend",
     "compute",
     "cuts",
+    "enumerated",
     "gather",
     "hashed",
     "spread",
@@ -97,6 +98,25 @@ def cuts(counts: Array, sizes: Iterator[int]) -> Iterator[slice]:
         end = max(int(totals.searchsorted(done + next(sizes), "right")), begin + 1)
         yield slice(begin, end)
         begin, done = end, int(totals[end - 1])
+
+
+def enumerated(
+    ranges: Iterable[tuple[int, int]], sizes: Iterator[int], *, are_joined: bool
+) -> Iterator[Array]:
+    """Yield the integers of ``ranges`` in batches of up to successive ``sizes``.
+
+    A batch ends with its range, unless the ranges ``are_joined``.
+    """
+    parts, room = list[Array](), 0
+    for begin, end in ranges:
+        while begin < end:
+            room = room or next(sizes)
+            parts.append(np.arange(begin, begin := min(begin + room, end)))
+            if not (room := room - len(parts[-1]) if are_joined else 0):
+                yield np.concatenate(parts) if are_joined else parts[0]
+                parts = []
+    if parts:
+        yield np.concatenate(parts)
 
 
 class Postings(NamedTuple):

@@ -28,6 +28,7 @@ from cluster_core.columns.arrays import (
     Spend,
     compute,
     cuts,
+    enumerated,
     spread,
 )
 from cluster_core.columns.data_file import CacheFailed, NoRoom
@@ -230,22 +231,25 @@ class GraphView:
         sizes: Iterator[int],
         partitions: Collection[Partition] | None = None,
     ) -> Iterator[Array]:
-        """Yield the numbers of the entities that have all ``labels``, in non-empty batches."""
+        """Yield the numbers of the entities that have all ``labels``, in non-empty batches.
+
+        A batch may span several ``partitions``, since operators have a fixed cost for each batch.
+        """
         wanted = self.kinds_with(table, labels)
         is_exact = not any(wanted[kind] for kind in table.left)
         newcomers = self._newcomers(table, wanted)
         ranges: Iterable[tuple[int, int]] = table.base_ranges(wanted)
         if partitions is not None:
-            newcomers = newcomers[self.within(table, newcomers, partitions)]
+            if len(newcomers):
+                newcomers = newcomers[self.within(table, newcomers, partitions)]
             ranges = self.generation.ranges(table, ranges, partitions)
-        for begin, end in ranges:
-            while begin < end:
-                numbers = np.arange(begin, begin := min(begin + next(sizes), end))
-                if partitions is not None and table.homes is None:
-                    numbers = numbers[self.within(table, numbers, partitions)]
-                self.scanned += len(numbers)
-                if len(numbers := numbers if is_exact else self._of_kinds(table, numbers, wanted)):
-                    yield numbers
+        for batch in enumerated(ranges, sizes, are_joined=partitions is not None):
+            numbers = batch
+            if partitions is not None and table.homes is None:
+                numbers = numbers[self.within(table, numbers, partitions)]
+            self.scanned += len(numbers)
+            if len(numbers := numbers if is_exact else self._of_kinds(table, numbers, wanted)):
+                yield numbers
         while len(newcomers):
             size = next(sizes)
             numbers, newcomers = newcomers[:size], newcomers[size:]
