@@ -60,16 +60,22 @@ class AnchorScan(CachedScan):
         self.piece = self.run.piece
         self.partitions = self.piece.partitions
 
-    def _in_piece(self, numbers: Array) -> Array:
+    def _in_partitions(self, nodes: Array) -> Array:
         view = self.run.graph
-        table = view.vertices if self.spec.of == "nodes" else view.edges
-        mask: Array = view.within(table, numbers, self.piece.partitions)
-        if self.piece.buckets > 1:
-            mask &= (table.id.take(numbers) >> 32) % self.piece.buckets == self.piece.bucket
+        return view.within(view.vertices, nodes, self.piece.partitions)
+
+    def _in_bucket(self, numbers: Array) -> Array:
+        view = self.run.graph
+        ids = (view.vertices if self.spec.of == "nodes" else view.edges).id.take(numbers)
+        mask: Array = (ids >> 32) % self.piece.buckets == self.piece.bucket
         return mask
 
+    def listed(self, found: Iterator[tuple[Array, Array]]) -> Iterator[Array]:
+        return (nodes[self._in_partitions(nodes)] for _, nodes in found)
+
     def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:
-        numbers = numbers[self._in_piece(numbers)]
+        if self.piece.buckets > 1:
+            numbers = numbers[self._in_bucket(numbers)]
         return super().product(rows, numbers) if len(numbers) else iter(())
 
     async def _from_store(
@@ -78,7 +84,8 @@ class AnchorScan(CachedScan):
         if not (nodes := await super()._from_store(search, comparisons, lookup)):
             return nodes
         numbers = self.run.graph.generation.numbers_of(node.id for node in nodes)
-        return list(compress(nodes, self._in_piece(numbers).tolist()))
+        is_inside = self._in_partitions(numbers) & self._in_bucket(numbers)
+        return list(compress(nodes, is_inside.tolist()))
 
     async def _has_lost_index(self, search: Search, lookup: Lookup | None) -> bool:
         return False  # the piece is then scanned

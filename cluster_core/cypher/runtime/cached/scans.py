@@ -232,7 +232,7 @@ class CachedScan(BatchStage):
     ) -> Iterator[Array]:
         view, labels, within = self.run.graph, search.labels, self.partitions
         if lookup is not None and (index := await view.usable_index(labels, lookup[0], within)):
-            return (numbers for _, numbers in _equal_to(view, index, lookup[1], self.sizes))
+            return self.listed(_equal_to(view, index, lookup[1], self.sizes))
         for name in self.indexed if search.of == "nodes" else ():
             bounds = _range_of(comparisons, name)
             if bounds is not None and (index := await view.usable_index(labels, name, within)):
@@ -240,10 +240,14 @@ class CachedScan(BatchStage):
                 low, high = np.array(bounds[:1]), np.array(bounds[1:])
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
                 if _RANGE_SHARE * count <= sum(len(it.keys) for it in parts):
-                    return (numbers for _, numbers in view.lookup(parts, low, high, self.sizes))
+                    return self.listed(view.lookup(parts, low, high, self.sizes))
         if search.of != "nodes":
             await view.hold_edges(search.labels or None)
         return view.scan(_table(view, search.of), labels, self.sizes, within)
+
+    def listed(self, found: Iterator[tuple[Array, Array]]) -> Iterator[Array]:
+        """Return the nodes that a value index has found. Unlike a scan, it has any partitions."""
+        return (numbers for _, numbers in found)
 
     def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:
         """Pair each row with each of ``numbers``."""
