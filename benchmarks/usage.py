@@ -17,6 +17,7 @@ __all__ = [
     "peak_mib",
     "process_cpu_s",
     "resident_mib",
+    "written_bytes",
 ]
 
 PROC: Final = Path("/proc")
@@ -28,9 +29,16 @@ def cpu_s(cluster: LocalCluster) -> list[float]:
 
 
 def process_cpu_s(pid: int) -> float:
-    """Return the CPU time of a process over all threads: fields 14 and 15 of its ``stat``."""
-    fields = (PROC / str(pid) / "stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    """Return the CPU time of a process over all threads.
+
+    This reads the clock that ``clock_getcpuclockid`` returns, since ``stat`` counts in 10 ms.
+    """
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def written_bytes(cluster: LocalCluster) -> list[int]:
+    """Return the bytes that each server has written, to sockets and to files."""
+    return [int(text.split("wchar:")[1].split()[0]) for text in _read(cluster, "io")]
 
 
 def core_percent(cluster: LocalCluster, seconds: float) -> list[float]:
