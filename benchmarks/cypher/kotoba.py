@@ -23,7 +23,7 @@ _WAIT_S: Final = 600.0
 _POLL_S: Final = 0.2
 _POLLS_PER_STATEMENT: Final = 10
 """A small graph is cached only when a statement needs it. More of them would slow down a build."""
-_TYPES: Final = {int: "int", float: "float", str: "string"}
+_TYPES: Final = {int: "int", float: "float", str: "string", list: "float[]"}
 
 
 class Kotoba:
@@ -108,6 +108,10 @@ class Kotoba:
         """Return the first server's ``kotoba_column_cache_*`` metrics, without that prefix."""
         return _cache_metrics(self._servers[0])
 
+    def metrics(self) -> list[dict[str, float]]:
+        """Return each server's ``kotoba_*`` metrics that have no labels, without that prefix."""
+        return [_metrics(server, "kotoba_") for server in self._servers]
+
     def close(self) -> None:
         for server in self._servers:
             server.close()
@@ -132,8 +136,12 @@ def _execute(server: Http, text: str, parameters: Mapping[str, object]) -> Rows:
 
 
 def _cache_metrics(server: Http) -> dict[str, float]:
+    return _metrics(server, "kotoba_column_cache_")
+
+
+def _metrics(server: Http, prefix: str) -> dict[str, float]:
     text = server.request("GET", "/metrics").decode()
-    found = re.findall(r"(?m)^kotoba_column_cache_(\w+) (\S+)", text)
+    found = re.findall(rf"(?m)^{prefix}(\w+) (\S+)", text)
     return {name: float(value) for name, value in found}
 
 

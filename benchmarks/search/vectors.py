@@ -35,11 +35,11 @@ _SCAN: Final = f"""MATCH (n:Chunk)
     ORDER BY score DESC LIMIT {_TOP}"""
 
 
-def clustered(count: int, seed: int) -> Array:
+def clustered(count: int, seed: int, dimensions: int = _DIMENSIONS) -> Array:
     """Return unit vectors around fixed centres, with as much noise as distance from the origin."""
-    centres = np.random.default_rng(0).standard_normal((_CLUSTERS, _DIMENSIONS), np.float32)
+    centres = np.random.default_rng(0).standard_normal((_CLUSTERS, dimensions), np.float32)
     random = np.random.default_rng(seed)
-    vectors = random.standard_normal((count, _DIMENSIONS), np.float32)
+    vectors = random.standard_normal((count, dimensions), np.float32)
     vectors += centres[random.integers(_CLUSTERS, size=count)]
     vectors /= np.linalg.norm(vectors, axis=1, keepdims=True)
     return vectors

@@ -1,0 +1,25 @@
+"""Runs the benchmark of a sharded graph on little data."""
+
+import pytest
+
+from benchmarks.sharding import measure, report
+from benchmarks.usage import PROC
+from tests.prerequisites import missing
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.timeout(900)
+def test_the_clusters_shard_without_being_forced_and_answer_like_one_server(tmp_path):
+    if not PROC.is_dir():
+        missing("linux")
+    results = measure(tmp_path, 0.02, 1)
+    whole, six, nine = results.footprints.values()
+    assert 0 < nine.properties < six.properties < 0.75 * whole.properties
+    assert len(set(results.equal_scores.values())) == 1
+    assert min(results.recalls.values()) > 0.9
+    assert results.tenth.keys() < results.statements.keys()
+    assert results.statements["scan: revenue by channel"].sharded.result_bytes > 0
+    rows = len(results.footprints) + len(results.statements) + len(results.tenth)
+    assert sum(line.startswith("|") for line in report(results)) == 3 * 2 + rows
