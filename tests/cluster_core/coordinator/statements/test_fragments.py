@@ -385,7 +385,7 @@ def test_pieces_read_the_snapshot_and_the_clock_of_their_statement() -> None:
 @pytest.mark.full
 def test_pieces_read_only_the_database_that_their_client_was_authorized_for() -> None:
     async def scenario(world):
-        await run(world, "CREATE DATABASE other WAIT")
+        await world.nodes[0].ask(lambda it: it.create_database("other", 6))
         await run(world, "USE other UNWIND range(1, 20) AS n CREATE (:Person {n: -n})")
         used = await run(world, f"PROFILE USE other {TOTAL}")
         assert used.rows == [[-210]]
