@@ -18,10 +18,12 @@ from cluster_core.errors import OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.router import Router
 from cluster_core.scan.scatter_gather import together
 
-__all__ = ["Sharding"]
+__all__ = ["CATCH_UP_S", "Sharding"]
 
 FORCED = False
 """Tests set this to shard a database of any size, even on a server that has every partition."""
+CATCH_UP_S: Final = 2.0
+"""A holder refuses a piece or a search if its derived data takes longer to reach the snapshot."""
 ROUND_PAUSE_S: Final = 0.1
 """The pause before replicas that have all failed are asked again."""
 
@@ -80,33 +82,46 @@ class Sharding:
         *,
         deadline: float = 0.0,
         fallback: Callable[[list[Partition]], Awaitable[T]] | None = None,
+        suspects: set[NodeId] | None = None,
     ) -> list[T]:
         """Ask holders concurrently, and return answers that cover each partition exactly once.
 
         ``ask`` must only read, and bound its own time. If it raises a RetryError or OutcomeUnknown,
         its partitions go to their other replicas. Those that all replicas have failed are asked for
         again until ``deadline``, and then go to ``fallback``. Without one this raises Unavailable.
+
+        ``suspects`` collects the servers that fail. A later call with that set asks them last, or
+        one that hangs would delay every request of a statement.
         """
         answers, missing, reason = list[T](), set(partitions), "none is connected"
+        avoided, failures = set(suspects or ()), set[NodeId]()
 
         async def spread(some: Iterable[Partition], failed: frozenset[NodeId]) -> None:
             await together([attempt(*it, failed) for it in self.holders(some, failed).items()])
 
         async def attempt(server: NodeId, some: list[Partition], failed: frozenset[NodeId]) -> None:
             nonlocal reason
-            try:
-                answers.append(await ask(server, some))
-            except (RetryError, OutcomeUnknown) as error:
-                reason = error.detail
-            else:
-                missing.difference_update(some)
-                return
+            if server not in avoided:
+                try:
+                    answers.append(await ask(server, some))
+                except (RetryError, OutcomeUnknown) as error:
+                    reason = error.detail
+                    failures.add(server)
+                else:
+                    missing.difference_update(some)
+                    return
             await spread(some, failed | {server})
 
         await spread(missing, frozenset())
+        if missing and avoided:
+            avoided.clear()
+            await spread(missing, frozenset(failures))
         while missing and self._router.may_try_again(deadline - ROUND_PAUSE_S):
             await asyncio.sleep(ROUND_PAUSE_S)
             await spread(missing, frozenset())
+        if suspects is not None:
+            suspects.clear()
+            suspects.update(avoided, failures)
         if not missing:
             return answers
         if fallback is None:

@@ -94,8 +94,11 @@ class DatabaseRpc(Rpc):
             self._registered.append(scoped := method + self._suffix)
             self._endpoint.handle_at_once(scoped, handler, timeless=timeless)
 
-    async def request(self, peer: NodeId, method: str, body: bytes, *, deadline: float) -> bytes:
-        return await self._endpoint.request(peer, method + self._suffix, body, deadline=deadline)
+    async def request(
+        self, peer: NodeId, method: str, body: bytes, *, deadline: float, probed: bool = False
+    ) -> bytes:
+        scoped = method + self._suffix
+        return await self._endpoint.request(peer, scoped, body, deadline=deadline, probed=probed)
 
     def ask(
         self, peer: NodeId, method: str, body: bytes, *, deadline: float

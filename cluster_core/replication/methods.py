@@ -71,6 +71,8 @@ class Method(Generic[RequestT, ResponseT]):
     """An RPC method, for :meth:`PeerRpc.serve` and :meth:`PeerRpc.call`.
 
     - ``cancellable``: the handler is interrupted when its caller stops waiting.
+    - ``probed``: a cancellable call that may take long fails within a second or two if its request
+      or response is lost. It needs cluster version 9.
     - ``timeless``: the frames carry no clock.
     - ``read_only``: the handler changes nothing, so a lost response raises NoLeader ("not
       executed") instead of OutcomeUnknown, and :meth:`Router.at_leader` retries.
@@ -83,6 +85,7 @@ class Method(Generic[RequestT, ResponseT]):
         response: type[ResponseT] | Codec[ResponseT],
         *,
         cancellable: bool = False,
+        probed: bool = False,
         timeless: bool = False,
         read_only: bool = False,
     ) -> None:
@@ -90,6 +93,7 @@ class Method(Generic[RequestT, ResponseT]):
         self.request: Codec[RequestT] = _codec(request)
         self.response: Codec[ResponseT] = _codec(response)
         self.cancellable = cancellable
+        self.probed = probed
         self.timeless = timeless
         self.read_only = read_only
 

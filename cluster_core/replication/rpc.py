@@ -11,8 +11,8 @@ methods that encode their bodies piecemeal, use those directly.
 
 A database other than the default has its own names for all methods (``database_rpc.py``).
 
-Only *timeless* requests and their responses carry no clock. They detect clock skew and failures, so
-they must get through even when a clock is wrong.
+Only probes, *timeless* requests and their responses carry no clock. They detect clock skew and
+failures, so they must get through even when a clock is wrong.
 """
 
 from __future__ import annotations
@@ -54,6 +54,12 @@ CANCEL: Final = 5
 """The caller no longer waits for the response to the request with this id."""
 RELAY: Final = 6
 """A packet of a tunnel. ``relay.py`` takes these frames out before they get here."""
+PROBE: Final = 7
+"""Asks for an error unless the request with this id is being served. Frames arrive in order, so a
+response that is on its way precedes that error.
+"""
+
+PROBE_EVERY_S: Final = 1.0
 
 NO_ANSWER: Final = 0
 """The id of a one-way request."""
@@ -153,7 +159,9 @@ class Rpc(ABC):
         if node == self.node_id:
             return method.response.decode(await self._handlers[method.name](node, body))
         try:
-            answer = await self.request(node, method.name, body, deadline=deadline)
+            answer = await self.request(
+                node, method.name, body, deadline=deadline, probed=method.probed
+            )
             return decoded(answer, method.response.decode)
         except OutcomeUnknown as error:
             if method.read_only:
@@ -206,7 +214,7 @@ class Rpc(ABC):
 
     @abstractmethod
     async def request(
-        self, peer: NodeId, method: str, body: bytes, *, deadline: float
+        self, peer: NodeId, method: str, body: bytes, *, deadline: float, probed: bool = False
     ) -> bytes: ...
 
     @abstractmethod
@@ -321,7 +329,9 @@ class PeerRpc(Rpc):
             return
         self._transport.send(peer, frame)
 
-    async def request(self, peer: NodeId, method: str, body: bytes, *, deadline: float) -> bytes:
+    async def request(
+        self, peer: NodeId, method: str, body: bytes, *, deadline: float, probed: bool = False
+    ) -> bytes:
         """Send a request to ``peer`` and return the response.
 
         Raises the peer's error, NoLeader if there is no connection (nothing was sent), or
@@ -333,8 +343,13 @@ class PeerRpc(Rpc):
         origin = origin_of_work(traced=self._is_traced)
         self._send_request(peer, request_id, method, body, origin)
         try:
+            while probed and not answer.done():
+                await asyncio.wait([answer], timeout=PROBE_EVERY_S)
+                if not answer.done():
+                    self._send(peer, PROBE, request_id, None, timeless=True)
             return await answer
         except asyncio.CancelledError:
+            answer.cancel()
             if method in self._cancellable and peer in self.peers:
                 self._send(peer, CANCEL, request_id, None)
             raise
@@ -418,6 +433,10 @@ class PeerRpc(Rpc):
             self._start(peer, frame.id, _decode_request(frame.body))
         elif frame.kind == CANCEL:
             self._cancel(peer, frame.id)
+        elif frame.kind == PROBE:
+            if (peer, frame.id) not in self._serving:
+                lost = OutcomeUnknown(f"a request to {self.node_id} or its response was lost")
+                self._send(peer, ERROR, frame.id, lost.fields(), timeless=True)
         else:
             self._settle(peer, frame)
 

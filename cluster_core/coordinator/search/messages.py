@@ -49,4 +49,6 @@ class SearchAnswer(msgspec.Struct, array_like=True, frozen=True):
     scores: list[float] = []
 
 
-SEARCH: Final = Method("search", SearchRequest, SearchAnswer, cancellable=True, read_only=True)
+SEARCH: Final = Method(
+    "search", SearchRequest, SearchAnswer, cancellable=True, probed=True, read_only=True
+)

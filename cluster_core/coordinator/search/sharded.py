@@ -23,6 +23,7 @@ from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.search.local_index import LocalIndex
 from cluster_core.coordinator.search.local_searcher import EXTRA_US, LocalSearcher
 from cluster_core.coordinator.search.messages import SEARCH, SearchAnswer, SearchRequest
+from cluster_core.coordinator.sharding import CATCH_UP_S
 from cluster_core.cypher.store import IndexQuery
 from cluster_core.errors import InvalidRequest, OutcomeUnknown, TooLarge, Unavailable
 from cluster_core.graph.model.values import Value
@@ -33,8 +34,6 @@ __all__ = ["ShardedSearcher", "serve"]
 
 BUILD_PATIENCE_S: Final = 0.05
 """A holder waits this long for its build. Then it refuses, so that another replica is asked."""
-ATTEMPT_S_MIN: Final = 2.0
-"""A holder has this long to answer, or as long as the round has taken so far if that is more."""
 ANSWER_HITS_MAX: Final = 1_000_000
 """The most hits from one server. They take up to 25 MB, and must fit the queue of its link."""
 _HITS_MAX: Final = 1 << 31
@@ -68,6 +67,7 @@ class ShardedSearcher:
         self._keep = keep
         self._hidden: Collection[bytes] = ()
         self._totals: list[int] | None = None
+        self._suspects: set[NodeId] = set()
         self._rows: dict[bytes, int] = {}
         self._identities: list[bytes] = []
 
@@ -114,15 +114,14 @@ class ShardedSearcher:
 
     async def _scatter(self, limit: int, totals: list[int]) -> list[SearchAnswer]:
         """Return answers that cover each partition once. Waits for builds until the deadline."""
-        partitions, now = self._router.partitions, asyncio.get_running_loop().time
-        answers, missing, began = list[SearchAnswer](), set(partitions), now()
+        partitions, deadline = self._router.partitions, self._deadline()
+        answers, missing = list[SearchAnswer](), set(partitions)
         too_large = set[tuple[NodeId, Partition]]()
 
         async def ask(server: NodeId, assigned: list[Partition]) -> None:
             # Once the index is dropped, no holder will ever have it.
             if self._index.is_closed or not (wanted := sorted(missing.intersection(assigned))):
                 return
-            deadline = min(now() + max(ATTEMPT_S_MIN, now() - began), self._deadline())
             try:
                 request = self._request(wanted, limit, totals, deadline)
                 answer = await self._router.rpc.call(server, SEARCH, request, deadline)
@@ -137,7 +136,9 @@ class ShardedSearcher:
             if not missing.isdisjoint(wanted):
                 raise Unavailable(f"{server} has not yet indexed a replica that has moved to it")
 
-        await self._searches.sharding.scatter(partitions, ask, deadline=self._deadline())
+        await self._searches.sharding.scatter(
+            partitions, ask, deadline=deadline, suspects=self._suspects
+        )
         if missing:
             raise self._index.closed()
         return answers
@@ -175,7 +176,8 @@ async def serve(
 
     try:
         async with asyncio.timeout(request.timeout_ms / 1000):
-            content = await searches.by_id(request.index).at(point, BUILD_PATIENCE_S)
+            async with asyncio.timeout(CATCH_UP_S):
+                content = await searches.by_id(request.index).at(point, BUILD_PATIENCE_S)
             chosen = [it for it in request.partitions if it in content.cursor.states]
             with content.rows.pinned(point.timestamp):
                 searcher = LocalSearcher(content, point.timestamp, searches.workers, keep)

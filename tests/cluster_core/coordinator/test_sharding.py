@@ -110,6 +110,21 @@ async def test_failed_replicas_are_asked_again_while_there_is_time(monkeypatch):
     assert asked == ["n1", "n2", "n3", "n1"]
 
 
+async def test_a_server_that_has_failed_is_asked_last():
+    asked, errors, suspects = [], {"n1": NoLeader("refused")}, set()
+
+    async def ask(server, partitions):
+        asked.append(server)
+        return await asking(errors)(server, partitions)
+
+    for _ in range(2):
+        assert await sharding_at().scatter([13], ask, suspects=suspects) == [[13]]
+    assert (asked, suspects) == (["n1", "n2", "n2"], {"n1"})
+    errors = dict.fromkeys(["n2", "n3"], NoLeader("refused"))
+    assert await sharding_at().scatter([13], ask, suspects=suspects) == [[13]]
+    assert (asked[3:], suspects) == (["n2", "n3", "n1"], {"n2", "n3"})
+
+
 async def test_an_error_of_the_request_is_not_retried():
     with pytest.raises(InvalidRequest):
         await sharding_at().scatter(PARTITIONS, asking({"n3": InvalidRequest("wrong")}))

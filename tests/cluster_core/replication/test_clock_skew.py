@@ -43,7 +43,9 @@ class FakeMesh:
         assert timeless
         self.handlers[method] = handler
 
-    async def request(self, peer: str, method: str, body: bytes, *, deadline: float) -> bytes:
+    async def request(
+        self, peer: str, method: str, body: bytes, *, deadline: float, probed: bool = False
+    ) -> bytes:
         if peer in self.lost:
             raise NoLeader("no connection")
         return await self.nodes[peer].handlers[method](self.node_id, body)

@@ -39,7 +39,9 @@ class FakeMesh(PeerRpc):
     def handle(self, method, handler, **options):
         self.handlers[method] = handler
 
-    async def request(self, node: str, method: str, body: bytes, *, deadline: float) -> bytes:
+    async def request(
+        self, node: str, method: str, body: bytes, *, deadline: float, probed: bool = False
+    ) -> bytes:
         self.asked.append((node, method, msgspec.msgpack.decode(body)))
         return b""
 

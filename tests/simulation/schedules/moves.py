@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
@@ -188,11 +188,11 @@ async def report_by_an_old_table(world: World) -> None:
     reported: asyncio.Future[None] = world.loop.create_future()
     request = rpc.request
 
-    async def delayed(peer: NodeId, method: str, body: bytes, *, deadline: float) -> bytes:
+    async def delayed(peer: NodeId, method: str, body: bytes, **how: Any) -> bytes:
         if method == "placement.sight" and not reported.done():
             world.network.cut(*way, hold=True)
             reported.set_result(None)
-        return await request(peer, method, body, deadline=deadline)
+        return await request(peer, method, body, **how)
 
     rpc.request = delayed  # type: ignore[method-assign]
     await cast.want_and_take_back()

@@ -14,6 +14,7 @@ from cluster_core.columns.data_file import CacheFailed
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.release import VERSION
 from cluster_core.common.types import NodeId
+from cluster_core.coordinator.sharding import CATCH_UP_S
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.scatter import (
     FRAGMENT,
@@ -58,6 +59,7 @@ async def _run(context: StatementContext, call: FragmentCall) -> FragmentRespons
     request, reader = call.request, context.reader_at(call.point, track_reads=call.tracks_reads)
     reader.begin(in_ms(call.timeout_ms))
     store = SnapshotStore(context, reader, context.origin)
+    store.cache_wait_s_max = CATCH_UP_S
     functions = FunctionContext(
         request.now_ms, context.random, store.digest_of, request.integer_ids, context.database
     )

@@ -39,7 +39,7 @@ class FragmentResponse(msgspec.Struct, array_like=True, frozen=True):
     reads: TrackedReads | None = None
 
 
-FRAGMENT: Final = Method("fragment", FragmentCall, FragmentResponse, cancellable=True)
+FRAGMENT: Final = Method("fragment", FragmentCall, FragmentResponse, cancellable=True, probed=True)
 
 
 class FragmentClient:
@@ -49,6 +49,7 @@ class FragmentClient:
         self._rpc = context.router.rpc
         self._sharding = context.columns.sharding
         self._reader = reader
+        self._suspects: set[NodeId] = set()
         self.partitions: Final = tuple(context.router.partitions)
 
     def preferred(self) -> list[NodeId]:
@@ -71,5 +72,7 @@ class FragmentClient:
             piece = replace(request.piece, partitions=tuple(partitions))
             return Answered(self._rpc.node_id, piece, FragmentAnswer("declined"))
 
-        answers = await self._sharding.scatter(request.piece.partitions, ask, fallback=give_back)
+        answers = await self._sharding.scatter(
+            request.piece.partitions, ask, fallback=give_back, suspects=self._suspects
+        )
         return sorted(answers, key=lambda it: it.piece.partitions)  # float sums depend on order

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import (
     AsyncGenerator,
     AsyncIterable,
@@ -127,6 +128,8 @@ class SnapshotStore:
         self.is_repeatable = True
         """False once the current statement has read a file or created an index."""
         self.may_cache_prefix = True
+        self.cache_wait_s_max = math.inf
+        """Limits how long a high cost makes :meth:`columns` wait."""
         self._context = context
         self._origin = origin
         self._run_inner = run_inner
@@ -236,7 +239,8 @@ class SnapshotStore:
         point = await reader.point()
         slow_s = min(PATIENCE_SNAPSHOTS * (loop.time() - began), PATIENCE_S_MAX)
         least_s = max(PATIENCE_S_MIN, slow_s) - cache.advancing_s
-        patience_s = min(max(cost * COST_S, least_s), left_ms(reader.deadline) / 2_000)
+        worth_s = min(cost * COST_S, self.cache_wait_s_max)
+        patience_s = min(max(worth_s, least_s), left_ms(reader.deadline) / 2_000)
         if (generation := await cache.at(point, patience_s)) is None:
             return None
         gatherer = None if generation.held is None else cache.gatherer(point, names := tuple(names))
