@@ -24,11 +24,16 @@ __all__ = ["Gatherer", "Homes", "Shard", "Traffic"]
 
 @dataclass(slots=True)
 class Traffic:
-    """The responses of other servers to one view."""
+    """The responses of other servers to one view, or to the searches of one statement."""
 
     servers: set[NodeId] = field(default_factory=set)
     rows: int = 0
     size_bytes: int = 0
+
+    def count(self, server: NodeId, rows: int, size_bytes: int) -> None:
+        self.servers.add(server)
+        self.rows += rows
+        self.size_bytes += size_bytes
 
 
 class Gatherer(Protocol):

@@ -117,9 +117,7 @@ class GatherClient:
         found = [value for run in response.runs for value in decoded(run, _decode_run)]
         if not 0 < len(found) <= len(request.partitions):
             raise OutcomeUnknown("the response of a peer does not match the request")
-        self.traffic.servers.add(server)
-        self.traffic.rows += len(found)
-        self.traffic.size_bytes += sum(map(len, response.runs))
+        self.traffic.count(server, len(found), sum(map(len, response.runs)))
         return found
 
 

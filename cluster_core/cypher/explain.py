@@ -38,7 +38,9 @@ def explained(
 
     ``servers`` are those that a fragment would be sent to.
     """
-    below = _tree(pipeline, profile, DEPTH_MAX, servers) + _gathers(gathered)
+    below = _tree(pipeline, profile, DEPTH_MAX, servers) + _fetched("Gather", gathered)
+    if profile is not None and None in profile:
+        below += _fetched("Search", profile[None].searched)
     return PlanStep(
         name="Result",
         details=", ".join(columns)[:_DETAILS_MAX],
@@ -54,14 +56,15 @@ def encoded_steps(
     pipeline: Pipeline, profile: Mapping[object, ResourceUsage], gathered: Traffic | None
 ) -> bytes:
     """Encode the profile of a piece for its coordinator."""
-    return msgspec.msgpack.encode(_tree(pipeline, profile, DEPTH_MAX // 2) + _gathers(gathered))
+    steps = _tree(pipeline, profile, DEPTH_MAX // 2) + _fetched("Gather", gathered)
+    return msgspec.msgpack.encode(steps)
 
 
-def _gathers(gathered: Traffic | None) -> list[PlanStep]:
-    if gathered is None or not gathered.servers:
+def _fetched(name: str, traffic: Traffic | None) -> list[PlanStep]:
+    if traffic is None or not traffic.servers:
         return []
-    details = f"from {', '.join(sorted(gathered.servers))}: {gathered.size_bytes} bytes"
-    return [PlanStep(name="Gather", details=details, rows=gathered.rows, scanned=0)]
+    details = f"from {', '.join(sorted(traffic.servers))}: {traffic.size_bytes} bytes"
+    return [PlanStep(name=name, details=details, rows=traffic.rows, scanned=0)]
 
 
 def _tree(

@@ -25,6 +25,7 @@ from collections.abc import (
 from typing import Literal, NamedTuple, Protocol
 
 from cluster_core.columns.arrays import Spend
+from cluster_core.columns.shard import Traffic
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
@@ -297,12 +298,12 @@ class Store(Protocol):
         ...
 
     def search(
-        self, query: IndexQuery, keep: Callable[[int], None]
+        self, query: IndexQuery, keep: Callable[[int], None], traffic: Traffic
     ) -> AsyncGenerator[list[tuple[Element, float]], None]:
         """Yield pages of hits with their scores, best first. Nodes may be unloaded.
 
-        ``keep`` counts the bytes that are held. Raises ProcedureCallFailed for a missing index and
-        for an invalid query.
+        ``keep`` counts the bytes that are held, and ``traffic`` the answers to a sharded search.
+        Raises ProcedureCallFailed for a missing index and for an invalid query.
         """
         ...
 

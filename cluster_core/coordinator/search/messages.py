@@ -48,6 +48,11 @@ class SearchAnswer(msgspec.Struct, array_like=True, frozen=True):
     """Those of the hits, concatenated."""
     scores: list[float] = []
 
+    @property
+    def size_bytes(self) -> int:
+        """The size of its ids and numbers, without framing."""
+        return len(self.identities) + 8 * (len(self.scores) + len(self.counts))
+
 
 SEARCH: Final = Method(
     "search", SearchRequest, SearchAnswer, cancellable=True, probed=True, read_only=True

@@ -16,6 +16,7 @@ from typing import Any, Final, cast
 import numpy as np
 
 from cluster_core.columns.arrays import EMPTY
+from cluster_core.columns.shard import Traffic
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.memory import Reservation
 from cluster_core.common.types import ID_BYTES, NodeId, Partition
@@ -55,6 +56,7 @@ class ShardedSearcher:
         query: IndexQuery,
         deadline: Callable[[], float],
         keep: Callable[[int], None],
+        traffic: Traffic,
     ) -> None:
         self.structure: Final = blank
         self._searches = searches
@@ -65,6 +67,7 @@ class ShardedSearcher:
         self._deadline = deadline
         """Returns the statement's deadline, which moves while its result is streamed."""
         self._keep = keep
+        self._traffic = traffic
         self._hidden: Collection[bytes] = ()
         self._totals: list[int] | None = None
         self._suspects: set[NodeId] = set()
@@ -131,6 +134,7 @@ class ShardedSearcher:
                 too_large.add((server, wanted[0]))
                 raise Unavailable(error.detail) from None
             self._keep(_HIT_BYTES * len(answer.scores))
+            self._traffic.count(server, len(answer.scores), answer.size_bytes)
             answers.append(answer)
             missing.difference_update(answer.partitions)
             if not missing.isdisjoint(wanted):

@@ -29,7 +29,7 @@ _SEARCH_WORK: Final = 1_000
 
 
 async def _hits(call: Invocation, query: IndexQuery) -> Pages:
-    async with aclosing(call.store.search(query, call.keep)) as pages:
+    async with aclosing(call.store.search(query, call.keep, call.searched)) as pages:
         async for page in pages:
             yield page
     await call.spend(_SEARCH_WORK)

@@ -8,6 +8,7 @@ from json import dumps
 from typing import Any, Protocol, TypeAlias
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.shard import Traffic
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.functions import FunctionContext, Signature
@@ -73,6 +74,11 @@ class Invocation(Protocol):
     @property
     def yielded(self) -> frozenset[str]:
         """The outputs that the statement reads. The others need not be computed."""
+        ...
+
+    @property
+    def searched(self) -> Traffic:
+        """Counts the answers to sharded searches, for ``PROFILE``."""
         ...
 
     async def spend(self, work: int) -> None:

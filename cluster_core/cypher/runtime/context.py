@@ -14,6 +14,7 @@ from itertools import chain, islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.shard import Traffic
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import Reservation
@@ -83,6 +84,8 @@ class ResourceUsage:
     column_batches: int = 0
     pieces: list[PieceUsage] = field(default_factory=list)
     """For the first operator of a fragment: the pieces that were answered by request."""
+    searched: Traffic = field(default_factory=Traffic)
+    """In the statement's totals, whose key is None: the answers to its sharded searches."""
 
 
 @dataclass(slots=True)

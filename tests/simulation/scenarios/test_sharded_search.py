@@ -162,6 +162,27 @@ def test_scores_equal_the_unsharded_ones_for_any_placement(monkeypatch):
     play_searched(scenario, 0, nodes=6, config=CONFIG)
 
 
+def test_a_profile_shows_the_holders_hits_and_bytes(monkeypatch):
+    async def searched(node, statement, **parameters):
+        plan = (await cypher(node, f"PROFILE {statement}", parameters=parameters)).plan
+        return [(it.details, it.rows) for it in plan.children if it.name == "Search"]
+
+    async def scenario(world):
+        await filled(world, names=["near", "words"])
+        node = world.nodes[0]
+        assert await searched(node, NEAR, k=60, v=[0, 0, 1]) == []
+        monkeypatch.setattr(sharding, "FORCED", True)
+        await asyncio.sleep(REPLACED_S)
+        holders = sorted(node.cluster.node.default.sharding.holders(world.partitions))
+        source = f"from {', '.join(holders)}"
+        assert await searched(node, NEAR, k=60, v=[0, 0, 1]) == [(f"{source}: {60 * 16} bytes", 60)]
+        ((details, rows),) = await searched(node, matching(options="{limit: 1}"), text="w0")
+        assert (details.partition(":")[0], rows) == (source, len(holders))
+        assert int(details.split()[-2]) > 16 * rows, "the statistics count too"
+
+    play_searched(scenario, 0, nodes=4, config=CONFIG)
+
+
 def test_a_query_may_have_a_lone_surrogate(monkeypatch):
     async def scenario(world):
         await filled(world, names=["words"])

@@ -15,6 +15,7 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, compute
+from cluster_core.columns.shard import Traffic
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES
 from cluster_core.coordinator.search.local_searcher import LocalSearcher
@@ -64,14 +65,14 @@ class IndexSearch:
         """The snapshot's elements that had changed when the search began."""
 
     async def pages(
-        self, query: IndexQuery, keep: Callable[[int], None]
+        self, query: IndexQuery, keep: Callable[[int], None], traffic: Traffic
     ) -> AsyncGenerator[_Page, None]:
         definition = await self._definition(query)
         self._track(definition, query)
         point = await self._reader.point()
         if point.skip_intents:
             raise Unavailable("this server has no snapshot for a search yet; try again")
-        searcher, pin = await self._searcher(definition, point, query, keep)
+        searcher, pin = await self._searcher(definition, point, query, keep, traffic)
         self._context.searches.metrics.searches += 1
         skip, left = query.skip, query.limit
         with pin:
@@ -90,6 +91,7 @@ class IndexSearch:
         point: ReadPoint,
         query: IndexQuery,
         keep: Callable[[int], None],
+        traffic: Traffic,
     ) -> tuple[_Searcher, AbstractContextManager[None]]:
         """Return the searcher, and the pin of its rows, which must be entered in this turn."""
         searches = self._context.searches
@@ -100,7 +102,7 @@ class IndexSearch:
             return searcher, content.rows.pinned(point.timestamp)
         blank = await index.blank()
         sharded = ShardedSearcher(
-            searches, index, blank, point, query, lambda: self._reader.deadline, keep
+            searches, index, blank, point, query, lambda: self._reader.deadline, keep, traffic
         )
         return sharded, nullcontext()
 

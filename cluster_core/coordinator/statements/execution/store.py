@@ -21,6 +21,7 @@ from msgspec.structs import asdict
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.shard import Traffic
 from cluster_core.columns.statistics import CacheStatistics
 from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
@@ -333,10 +334,10 @@ class SnapshotStore:
         return [[one for one in some if not one.deleted] for some in found]
 
     def search(
-        self, query: IndexQuery, keep: Callable[[int], None]
+        self, query: IndexQuery, keep: Callable[[int], None], traffic: Traffic
     ) -> AsyncGenerator[list[tuple[Element, float]], None]:
         search = IndexSearch(self._context, self.snapshot_reader, self._elements, self.changes)
-        return search.pages(query, keep)
+        return search.pages(query, keep, traffic)
 
     def expand(
         self,

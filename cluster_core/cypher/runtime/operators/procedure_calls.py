@@ -8,13 +8,21 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
+from cluster_core.columns.shard import Traffic
 from cluster_core.common.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure
 from cluster_core.cypher.procedures.signatures import NodeColumns
 from cluster_core.cypher.runtime.batches import ColumnBatch
-from cluster_core.cypher.runtime.context import BATCH, BULKY, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.context import (
+    BATCH,
+    BULKY,
+    ExecutionContext,
+    ResourceUsage,
+    Row,
+    Rows,
+)
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.in_transactions import adopted
 from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, batched
@@ -47,6 +55,11 @@ class ProcedureInvocation:
         self.view, self.meter = run.view, run
         self.yielded = yielded
         self.kept_bytes = 0
+
+    @property
+    def searched(self) -> Traffic:
+        profile = self._run.profile
+        return Traffic() if profile is None else profile.setdefault(None, ResourceUsage()).searched
 
     async def spend(self, work: int) -> None:
         await self._run.spend(work)
