@@ -233,6 +233,8 @@ def run(
         CypherHistory(),
     )
 
+    reader = ShardedReader if sharded and cached_readers else CachedReader
+
     async def scenario(world: World) -> None:
         worlds.append(world)
         if tenant:
@@ -264,9 +266,7 @@ def run(
             for number in range(1, cypher_clients + 1)
         ]
         workers += [
-            (ShardedReader if sharded else CachedReader)(
-                cypher_history, world, f"viewer{number}", home=world.nodes[-number % nodes]
-            )
+            reader(cypher_history, world, f"viewer{number}", home=world.nodes[-number % nodes])
             for number in range(1, cached_readers + 1)
         ]
         searchers.extend(search_clients_of(world, history, search_clients))
@@ -277,9 +277,7 @@ def run(
             trouble,
             workers,
             registering,
-            CypherClient(cypher_history, world, "notary")
-            if cypher_clients or cached_readers
-            else None,
+            reader(cypher_history, world, "notary") if cypher_clients or cached_readers else None,
             seconds=seconds,
             clients=clients,
             bank_clients=bank_clients,

@@ -21,12 +21,14 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.versions import SHARDED_READS
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.errors import Conflict, TooLarge
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation, UpdateNode
 from tests.simulation.checks.replay import Happened, replay
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
+from tests.simulation.harness.forced_sharding import Traffic
 from tests.simulation.harness.world import SimNode, World
 
 __all__ = ["CachedReader", "CypherClient", "CypherHistory", "ShardedReader"]
@@ -37,6 +39,10 @@ LABELS: Final = ("Tag", "Badge")
 """A Badge has a unique constraint on its name. A Tag has none."""
 
 _RECEIPT: Final = "CREATE (:Receipt {of: $receipt})"
+
+_MARK: Final = {"bytes": b"mark"}
+"""The properties of a Mark. No cache keeps foreign bytes, so every read of them gathers."""
+_OPENING_READS_MAX: Final = 64
 
 _Outcome = tuple[list[Any], Timestamp, bool]
 """The result of each step, the timestamp, and whether anything was written."""
@@ -102,6 +108,8 @@ class CypherHistory:
     """The statements of :class:`CachedReader` during which their server's cache had a hit."""
     metrics: dict[int, ColumnCacheMetrics] = field(default_factory=dict)
     """Those of each process that a :class:`ShardedReader` has seen, by identity."""
+    marks: int = 0
+    """The number of Mark nodes. They never change, and every partition has one."""
 
 
 class CypherClient(Client):
@@ -370,16 +378,50 @@ class CachedReader(CypherClient):
 class ShardedReader(CachedReader):
     """Also reads what fragments merge, and properties that only a gather can supply."""
 
-    async def _do_something(self) -> None:
+    async def open(self) -> None:
+        """Also create the marks, and read them until a fragment and a gather have had rows."""
+        await super().open()
+        history, unmarked = self.cypher_history, set(self.world.partitions)
+        while unmarked:
+            history.marks += 1
+            made, _ = await self._attempt(
+                lambda cluster, timeout_ms: cluster.execute_cypher(
+                    "CREATE (m:Mark $mark) RETURN m",
+                    {"mark": _MARK},
+                    idempotency_key=f"mark{history.marks}",
+                    timeout_ms=timeout_ms,
+                )
+            )
+            unmarked.discard(self.world.partitions.of(made.rows[0][0].id))
+        self._note_metrics()
+        if any(it.protocols.newest < SHARDED_READS for it in self.world.nodes):
+            return
+        for attempt in range(_OPENING_READS_MAX):  # the caches may still be building
+            if min(Traffic.of(history.metrics.values())):
+                return
+            match = "MATCH" if attempt % 2 else "OPTIONAL MATCH"
+            await self._look(f"{self.name}-{attempt}", self._read_of_marks(match))
+        raise AssertionError("reads without any fault make no fragment or no gather")
+
+    def _note_metrics(self) -> None:
         for node in self.world.nodes:
             if node.founded is not None:
                 metrics = node.founded.column_metrics
                 self.cypher_history.metrics[id(metrics)] = metrics
+
+    async def _do_something(self) -> None:
+        self._note_metrics()
         await super()._do_something()
 
+    def _read_of_marks(self, match: str) -> _Step:
+        text = f"{match} (m:Mark) WITH m.bytes AS bytes WITH sum(toInteger(bytes = $bytes)) AS n"
+        return _Step(text, "n", _MARK, lambda _: [self.cypher_history.marks], writes=False)
+
     def _some_read(self) -> _Step:
-        if self.random.random() < 0.3:
+        if (kind := self.random.random()) < 0.25:
             return super()._some_read()
+        if kind < 0.45:
+            return self._read_of_marks("OPTIONAL MATCH")  # it has no fragment
         things = "MATCH (t:Cell|Tag|Badge)"
 
         def numbers(graph: _Graph) -> list[int]:
