@@ -15,13 +15,13 @@ import logging
 import traceback
 import weakref
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context, ContextVar, copy_context
 from typing import Any, Final, NoReturn, TypeVar
 
 from cluster_core.cypher.runtime.vectors import arrow
 
-__all__ = ["Deadlock", "Process", "ProcessDied", "SimLoop"]
+__all__ = ["Deadlock", "Process", "ProcessDied", "SimLoop", "run_at_once"]
 
 T = TypeVar("T")
 
@@ -269,3 +269,12 @@ def _owner_of(source: Any) -> Process | None:
         context: Context = source._context  # type: ignore[attr-defined]
         return context.get(_OWNER)
     return getattr(source, "owner", None)
+
+
+async def run_at_once(steps: Generator[int, None, T]) -> T:
+    """Replace the algorithms' ``run_steps``, which needs a thread."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return end.value  # type: ignore[no-any-return]

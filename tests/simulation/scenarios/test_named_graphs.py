@@ -10,6 +10,7 @@ from cluster_core.coordinator import named_graphs
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.cypher.procedures.algo import jobs
 from cluster_core.errors import Unavailable
+from tests.simulation.harness.loop import run_at_once
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.steps import TWO_PARTITIONS, set_links, settle
 
@@ -23,13 +24,6 @@ TOTAL = """CALL gds.graph.nodeProperties.stream('g', $names) YIELD propertyValue
 
 @pytest.fixture(autouse=True)
 def without_threads(monkeypatch):
-    async def run_at_once(steps):
-        try:
-            while True:
-                next(steps)
-        except StopIteration as end:
-            return end.value
-
     monkeypatch.setattr(jobs, "run_steps", run_at_once)
 
 

@@ -17,7 +17,7 @@ from cluster_core.coordinator.search.local_index import LocalIndex
 from cluster_core.coordinator.search.local_searcher import LocalSearcher
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher.errors import ProcedureCallFailed
-from cluster_core.errors import KotobaError, Terminated, TooLarge, Unavailable
+from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated, TooLarge, Unavailable
 from cluster_core.search import vector_space
 from cluster_core.search.text import structure as text_structure
 from cluster_core.search.vector_graph import Graph
@@ -284,6 +284,24 @@ def test_holders_stop_when_the_statement_ends_and_a_drop_ends_the_wait_for_them(
         raise Unavailable("not yet")
 
     play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+def test_the_timeout_and_the_memory_limit_of_a_statement_end_its_search(forced):
+    async def scenario(world):
+        await filled(world, names=["near"])
+        node, rows = world.nodes[0], [contents(it)[0].rows for it in world.nodes]
+        with held(LocalSearcher, "best") as calls:
+            with pytest.raises(OutcomeUnknown, match="timeout_ms"):
+                await hits(node, NEAR, how={"timeout_ms": 500}, k=1, v=[0, 0, 0])
+            assert len(calls) == len(world.nodes)
+            await world.until(lambda: not any(it._readers for it in rows), 0.5, "no row is pinned")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(sharded, "_HIT_BYTES", CONFIG.limits.cypher_memory_bytes_max // 30)
+            assert len(await hits(node, NEAR, k=1, v=[0, 0, 0])) == 1
+            with pytest.raises(TooLarge, match="too much memory"):
+                await hits(node, NEAR, k=60, v=[0, 0, 0])
+
+    play_searched(scenario, 0, nodes=4, config=CONFIG)
 
 
 def test_an_answer_with_too_many_hits_is_refused(forced, monkeypatch):
