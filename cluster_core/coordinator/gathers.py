@@ -28,7 +28,7 @@ from cluster_core.common.types import NodeId, Partition
 from cluster_core.coordinator.read.gather_protocol import GATHER, GatherRequest, GatherResponse
 from cluster_core.coordinator.read.version_source import VersionSource
 from cluster_core.coordinator.sharding import Sharding
-from cluster_core.errors import NoLeader, OutcomeUnknown, RetryError, Unavailable
+from cluster_core.errors import NoLeader, OutcomeUnknown, Unavailable
 from cluster_core.graph.model.records import all_properties
 from cluster_core.graph.model.values import Value, encode_message, message_decoder
 from cluster_core.replication.router import Router
@@ -64,20 +64,17 @@ class GatherClient:
         self._point = point
         self._names = list(filter(_is_storable, names))
         self._timeout_ms = timeout_ms
-        self._failed: set[NodeId] = set()
-        """The servers that are asked last, or one that hangs would delay every gather."""
+        self._suspects: set[NodeId] = set()
 
     async def fetch(
         self, ids: Array, partitions: Array, name: str | None, *, of_vertices: bool, is_brief: bool
     ) -> list[Value]:
         if name is not None and not _is_storable(name):
             return [None] * len(ids)
-        values, end, avoided = np.empty(len(ids), object), len(ids), set(self._failed)
+        values, end = np.empty(len(ids), object), len(ids)
 
         async def ask(server: NodeId, some: list[Partition]) -> None:
             nonlocal end
-            if server in avoided:
-                raise Unavailable(f"{server} has failed an earlier gather")
             places = np.isin(partitions, some).nonzero()[0]
             joined, homes = ids.take(places).astype(">u8").tobytes(), partitions[places].tolist()
             request = GatherRequest(
@@ -95,25 +92,17 @@ class GatherClient:
             if len(found) < len(places):
                 end = min(end, int(places[len(found)]))
 
-        async def ask_avoided(some: list[Partition]) -> None:
-            self._failed -= avoided
-            avoided.clear()
-            await self._sharding.scatter(some, ask)
-
         try:
-            fallback = ask_avoided if avoided else None
-            await self._sharding.scatter(np.unique(partitions).tolist(), ask, fallback=fallback)
+            await self._sharding.scatter(
+                np.unique(partitions).tolist(), ask, suspects=self._suspects
+            )
         except Unavailable as error:
             raise CacheFailed(error.detail) from error
         prefix: list[Value] = values[:end].tolist()
         return prefix
 
     async def _call(self, server: NodeId, request: GatherRequest) -> list[Value]:
-        try:
-            response = await self._rpc.call(server, GATHER, request, in_ms(self._timeout_ms))
-        except RetryError:
-            self._failed.add(server)
-            raise
+        response = await self._rpc.call(server, GATHER, request, in_ms(self._timeout_ms))
         found = [value for run in response.runs for value in decoded(run, _decode_run)]
         if not 0 < len(found) <= len(request.partitions):
             raise OutcomeUnknown("the response of a peer does not match the request")
