@@ -28,7 +28,7 @@ from cluster_core.columns.arrays import Array, Postings, gather
 from cluster_core.columns.data_file import CacheFailed, DataFile, NoRoom
 from cluster_core.columns.manifest import SavedColumn, SavedGeneration
 from cluster_core.columns.pages import Paged, Pages, Pin
-from cluster_core.columns.properties import PropertyColumn, forget_oversized
+from cluster_core.columns.properties import UNCACHED, VALUE_BYTES, PropertyColumn, forget_oversized
 from cluster_core.columns.shard import Homes, Shard
 from cluster_core.columns.similarity import Similarity
 from cluster_core.columns.statistics import CacheStatistics, EdgeEnds
@@ -39,7 +39,15 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, Partition, Timestamp
 from cluster_core.graph.model.records import record_labels, split_edge
 
-__all__ = ["DIRECTORY", "Generation", "Sized", "Version", "WantedColumn", "WantedIndex"]
+__all__ = [
+    "DIRECTORY",
+    "Generation",
+    "Sized",
+    "Version",
+    "WantedColumn",
+    "WantedGather",
+    "WantedIndex",
+]
 
 DIRECTORY: Final = (np.uint64, np.int32)
 """The ids of the base vertices in order, and their numbers."""
@@ -62,6 +70,10 @@ the rest. That bounds the work that may be wasted.
 """
 DECODED_ROWS_MIN: Final = 5_000
 """Statements soon decode all of a smaller kind themselves."""
+GATHER_ROUND_ROWS: Final = 2_000
+"""The round trips of a gather take as much CPU time as so many of its rows."""
+_GATHERED_SHARE: Final = 8
+"""The background gathers a property for a kind only if that takes the budget divided by this."""
 
 
 class Sized(Protocol):
@@ -106,6 +118,14 @@ class WantedColumn(NamedTuple):
     also_decoded: tuple[str, ...]
 
 
+class WantedGather(NamedTuple):
+    """A property to gather in the background, for the foreign base rows of one kind."""
+
+    table: Table
+    kind: int
+    key: str
+
+
 class Generation:
     """The vertex and edge tables, the directory of ids, and what is derived from them."""
 
@@ -142,7 +162,7 @@ class Generation:
         """The views that are open on this generation."""
         self.debts: Final[dict[Hashable, float]] = {}
         """For each evicted structure, its bytes less those that statements offered to read."""
-        self.wanted: Final[list[WantedIndex | WantedColumn]] = []
+        self.wanted: Final[list[WantedIndex | WantedColumn | WantedGather]] = []
         """The structures to derive in the background, from the last. Indexes come first."""
         self._bytes_max = 0
         self._is_preloaded = False
@@ -360,6 +380,24 @@ class Generation:
             self._decoded_rows[key] += end - begin
             if before < size // DECODED_SHARE <= self._decoded_rows[key]:
                 self.wanted.insert(0, column)
+
+    def count_gathered(self, table: Table, rows: Array, name: str, column: PropertyColumn) -> None:
+        """Count ascending foreign rows that a statement has gathered into ``column``.
+
+        Once such gathers have cost as much as one for the whole kind, that is requested (the ski
+        rental strategy). The count ends with the column, and so starts again after an eviction.
+        """
+        row = int(rows[0])
+        if row >= table.base_end or column.tags.item(row) == UNCACHED:
+            return
+        begin, end = table.base_range(kind := table.kind.item(row))
+        size = (end - begin) * (1 - len(self.held or ()) / self.shard.partitions.count)
+        column.gathering_cost[kind] += GATHER_ROUND_ROWS + len(rows)
+        fits = _GATHERED_SHARE * VALUE_BYTES * size <= self.file.budget.bytes_max
+        if fits and column.gathering_cost[kind] >= size:
+            del column.gathering_cost[kind]
+            if (wanted := WantedGather(table, kind, name)) not in self.wanted:
+                self.wanted.insert(0, wanted)
 
     def decoded_properties(self, *, of_vertices: bool) -> dict[int, tuple[str, ...]]:
         """Return the properties that are saved for at least half of each kind's local chunks."""

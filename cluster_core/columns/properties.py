@@ -20,7 +20,7 @@ with foreign rows is never saved: it stays in memory until the whole column is e
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import suppress
 from hashlib import blake2b
@@ -52,6 +52,7 @@ __all__ = [
     "TEXT",
     "UNCACHED",
     "UNDECODED",
+    "VALUE_BYTES",
     "PropertyColumn",
     "brief",
     "forget_oversized",
@@ -77,7 +78,8 @@ _TAGS: Final = {
     list: LIST,
     bytes: UNCACHED,
 }
-_VALUE_BYTES: Final = 9
+VALUE_BYTES: Final = 9
+"""The tag and the data of a row."""
 _ITEM_BYTES: Final = 8
 _STRING_BYTES: Final = 100
 """The dictionary's overhead for a string."""
@@ -143,6 +145,8 @@ class PropertyColumn:
         self.strings: Final[list[str | None]] = [None]
         self.codes: Final[dict[str, int]] = {}
         self.is_closed = saved.is_closed
+        self.gathering_cost: Final = Counter[int]()
+        """By kind: the cost of the gathers that statements have waited for, in rows."""
         self._objects: list[Value] = []
         self._texts: dict[int, bytearray] = defaultdict(bytearray)
         """The blocks of unsaved chunks, and that of the tail."""
@@ -199,7 +203,7 @@ class PropertyColumn:
         for tag in set(tags.tolist()) - {UNDECODED}:
             chosen = (tags == tag).nonzero()[0]
             all_tags[filled := rows.take(chosen)] = tag
-            self._unsaved_bytes += _VALUE_BYTES * len(chosen)
+            self._unsaved_bytes += VALUE_BYTES * len(chosen)
             if tag not in (NULL, UNCACHED, LIST + NULL):
                 some = map(values.__getitem__, chosen.tolist())
                 all_data[filled] = self._encoded(tag, filled, some)

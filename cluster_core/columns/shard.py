@@ -8,18 +8,18 @@ the held partitions first, so that most chunks are either local or foreign.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import NodeId, Partition
 from cluster_core.graph.model.values import Value
 
-__all__ = ["Gatherer", "Homes", "Shard", "Traffic"]
+__all__ = ["ForeignKeys", "Gatherer", "Homes", "Shard", "Traffic"]
 
 
 @dataclass(slots=True)
@@ -36,16 +36,25 @@ class Traffic:
         self.size_bytes += size_bytes
 
 
+class ForeignKeys(NamedTuple):
+    """Identifies vertices, or with ``types`` edges, to another server."""
+
+    ids: Array
+    partitions: Array
+    types: Sequence[str] = ()
+    """The types that occur among the edges."""
+    ends: Array = EMPTY
+    """The ids of the source and the target of each edge, by which a cache finds it."""
+
+
 class Gatherer(Protocol):
     """Reads the properties of foreign entities at one snapshot."""
 
     @property
     def traffic(self) -> Traffic: ...
 
-    async def fetch(
-        self, ids: Array, partitions: Array, name: str | None, *, of_vertices: bool, is_brief: bool
-    ) -> list[Value]:
-        """Return a property, or with None the names of all, for a non-empty prefix of ``ids``.
+    async def fetch(self, keys: ForeignKeys, name: str | None, *, is_brief: bool) -> list[Value]:
+        """Return a property, or with None the names of all, for a non-empty prefix of ``keys``.
 
         The entities must exist. With ``is_brief``, a value that no column would keep comes as empty
         bytes. Raises CacheFailed if no server answers.

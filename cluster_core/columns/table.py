@@ -24,7 +24,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, cuts, gather
+from cluster_core.columns.arrays import EMPTY, Array, cuts, gather
 from cluster_core.columns.data_file import TRANSFER_BYTES, DataFile, Extent
 from cluster_core.columns.manifest import SavedTable
 from cluster_core.columns.pages import Paged, Pages
@@ -258,6 +258,9 @@ class Table:
     def local(self, rows: Array) -> Array:
         """Return those of ``rows`` that are not foreign."""
         return rows if self.homes is None else rows[~self.homes.are_foreign(rows)]
+
+    def foreign(self, rows: Array) -> Array:
+        return EMPTY if self.homes is None else rows[self.homes.are_foreign(rows)]
 
     def base_ranges(self, wanted: Array) -> Iterator[tuple[int, int]]:
         """Yield the maximal ranges of base rows whose kinds the mask ``wanted`` selects."""

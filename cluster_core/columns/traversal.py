@@ -20,7 +20,7 @@ from cluster_core.columns.read_log import Lists
 from cluster_core.columns.view import GraphView
 from cluster_core.scan.plan import Direction
 
-__all__ = ["SIDES", "Hops", "Traversal"]
+__all__ = ["SIDES", "Hops", "Traversal", "edge_numbers"]
 
 S = TypeVar("S")
 
@@ -243,6 +243,19 @@ class Traversal:
                     kept &= hops.fars != nears.take(owners)
                 found.append(hops.take(kept.nonzero()[0]))
             yield _joined(found, True)
+
+
+async def edge_numbers(
+    view: GraphView, types: tuple[str, ...], ids: Array, sources: Array, targets: Array
+) -> Array:
+    """Search the edges between each pair of vertices for an id. Return 0 where there is none."""
+    numbers = np.zeros(len(ids), np.int64)
+    traversal = await Traversal.of(view, "out", types)
+    for hops in await traversal.between(sources, targets, view.sizes()):
+        is_same = view.edges.id.take(hops.edges) == ids.take(hops.owners)
+        numbers[hops.owners[is_same]] = hops.edges[is_same]
+        await view.spend(30 + len(is_same) // 20)
+    return numbers
 
 
 def _joined(found: list[Hops], in_order: bool) -> Hops:

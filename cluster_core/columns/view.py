@@ -32,9 +32,17 @@ from cluster_core.columns.arrays import (
     spread,
 )
 from cluster_core.columns.data_file import CacheFailed, NoRoom
+from cluster_core.columns.foreign import GATHERED_ROWS_MAX, ForeignRows
 from cluster_core.columns.generation import Generation, Sized, WantedColumn, WantedIndex
 from cluster_core.columns.pages import Pages, Pin
-from cluster_core.columns.properties import STRING, TEXT, UNCACHED, UNDECODED, PropertyColumn
+from cluster_core.columns.properties import (
+    STRING,
+    TEXT,
+    UNCACHED,
+    UNDECODED,
+    VALUE_BYTES,
+    PropertyColumn,
+)
 from cluster_core.columns.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.shard import Gatherer, Traffic
 from cluster_core.columns.table import Table
@@ -53,12 +61,9 @@ _Values = AsyncGenerator[tuple[Array, list[Any]], None]
 _DECODING_WORK: Final = 3
 _BYTES_PER_WORK: Final = 128
 _TEXTS_PER_WORK: Final = 5
-_DECODED_ROW_BYTES: Final = 9
 _INDEXED_ROW_BYTES: Final = 64
 """The memory for a row while a value index is built."""
 _INDEXED_AT_A_TIME: Final = 8_192
-_GATHERED_ROWS_MAX: Final = 16_384
-"""The rows of one gather, across its requests. Fewer are asked for once responses are cut short."""
 _PENDING_ROWS_MAX: Final = 1_000
 """A short statement gathers no more rows than this to complete a value index."""
 _GROWTH: Final = 8
@@ -90,6 +95,7 @@ class GraphView:
 
     gathered: Traffic | None = None
     """The responses to its gathers, if it has a gatherer."""
+    _foreign: ForeignRows
 
     def __init__(
         self,
@@ -119,9 +125,11 @@ class GraphView:
         self._indexes: dict[Hashable, ValueIndex | None] = {}
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
-        self._gatherer = gatherer
         if gatherer is not None:
-            self.gathered = gatherer.traffic
+            self._foreign, self.gathered = (
+                ForeignRows(generation, gatherer, spend),
+                gatherer.traffic,
+            )
         generation.readers.add(self)
 
     def close(self) -> None:
@@ -290,6 +298,8 @@ class GraphView:
             await self._decode(table, missing, name)
             wanted = WantedColumn(table, table.kind.item(int(missing[0])), name, self._names)
             self.generation.count_decoded(wanted, table.local(missing))
+            if len(foreign := table.foreign(missing)):
+                self.generation.count_gathered(table, foreign, name, column)
             await column.pages.fetch(rows)
             tags = column.tags.take(rows)
         return Gathered(column, tags, rows)
@@ -315,6 +325,18 @@ class GraphView:
                 some = table.local(np.arange(max(rows.start, begin), min(rows.stop, end)))
                 await self._decode(table, some, name)
 
+    async def gather_kind(self, table: Table, kind: int, name: str) -> None:
+        """Gather a property for the foreign base rows of a kind that this view sees."""
+        column, (begin, end) = await self._column(table, name), table.base_range(kind)
+        await self.hold_vertices()
+        for first in range(begin, end, GATHERED_ROWS_MAX):
+            if column.is_closed:  # further strings would not be kept for long
+                return
+            rows = table.foreign(np.arange(first, min(first + GATHERED_ROWS_MAX, end)))
+            is_seen = table.rows_at(rows, self.timestamp) == rows
+            await self._foreign.fill(table, rows[is_seen & column.undecoded(rows)], name, column)
+            await self.spend(len(rows) // 100)
+
     async def _column(self, table: Table, name: str) -> PropertyColumn:
         if (column := self._columns.get((table, name))) is None:
             load = partial(self.generation.load_column, table, name)
@@ -327,13 +349,9 @@ class GraphView:
         A chunk that is half decoded is completed, since no statement reads a deleted row.
         """
         column = self._columns[table, name]
-        if table.homes is not None:
-            is_foreign = table.homes.are_foreign(rows)
-            foreign, rows = rows[is_foreign & column.undecoded(rows)], rows[~is_foreign]
-            async with aclosing(self._fetched(table, foreign, name, is_brief=True)) as runs:
-                async for some, values in runs:
-                    self.generation.file.budget.make_room(_DECODED_ROW_BYTES * len(some))
-                    column.fill(some, values, are_foreign=True)
+        if len(foreign := table.foreign(rows)):
+            await self._foreign.fill(table, foreign[column.undecoded(foreign)], name, column)
+            rows = table.local(rows)
         filled = await self._fill(table, rows[column.undecoded(rows)], [name])
         for chunk in column.pages.chunks_of(rows).tolist():
             if table.homes is not None and table.has_foreign(np.r_[column.pages.rows_of(chunk)]):
@@ -346,7 +364,7 @@ class GraphView:
     async def _fill(self, table: Table, rows: Array, names: Collection[str]) -> dict[str, None]:
         """Decode ``names``, and the statement's other properties that occur. Return all of them."""
         filled = dict.fromkeys(names)
-        self.generation.file.budget.make_room(_DECODED_ROW_BYTES * len(rows))
+        self.generation.file.budget.make_room(VALUE_BYTES * len(rows))
         async with aclosing(self.properties(table, rows)) as runs:
             async for some, decoded in runs:
                 present = [other for other in self._names if other in decoded[0]]
@@ -370,7 +388,7 @@ class GraphView:
             return
         assert table.homes is not None
         foreign, done = table.homes.are_foreign(rows).nonzero()[0], 0
-        async with aclosing(self._fetched(table, rows.take(foreign), name)) as runs:
+        async with aclosing(self._foreign.values(table, rows.take(foreign), name)) as runs:
             async for some, values in runs:
                 places, foreign = foreign[: len(some)], foreign[len(some) :]
                 end = int(foreign[0]) if len(foreign) else len(rows)
@@ -396,30 +414,6 @@ class GraphView:
                 values[run] = None
         if done < len(rows):
             yield rows[done:], values[done:].tolist()
-
-    async def _fetched(
-        self, table: Table, rows: Array, name: str | None, *, is_brief: bool = False
-    ) -> _Values:
-        """Yield foreign rows in runs, with gathered values. A run asks for each row once."""
-        size, first = _GATHERED_ROWS_MAX, self.generation.shard.partitions.first
-        while len(rows):
-            assert self._gatherer is not None
-            known: dict[int, Any] = dict.fromkeys(wanted := rows[:size].tolist())
-            distinct = np.fromiter(known, np.int64)
-            await table.topology.fetch(distinct)
-            ids, homes = table.id.take(distinct), self.generation.homes_of(table, distinct)
-            values = await self._gatherer.fetch(
-                ids, homes + first, name, of_vertices=table is self.vertices, is_brief=is_brief
-            )
-            known = dict(zip(known, values, strict=False))
-            if len(values) < len(distinct):
-                del wanted[wanted.index(int(distinct[len(values)])) :]
-                size = len(wanted)
-            else:
-                size = min(size + size // 4 + 1, _GATHERED_ROWS_MAX)
-            yield rows[: len(wanted)], list(map(known.__getitem__, wanted))
-            rows = rows[len(wanted) :]
-            await self.spend(len(wanted))
 
     async def properties(
         self, table: Table, rows: Array
@@ -552,9 +546,10 @@ class GraphView:
                 texts = await self.texts(column, rows.take(chosen), data.take(chosen))
                 tags[chosen], data[chosen] = STRING, list(map(column.key_of, texts))
             await self.spend(len(chosen) + len(some) // 100)
-        if column.is_closed and (homes := self.vertices.homes) is not None:
-            unkept = rows[(tags == UNCACHED) & homes.are_foreign(rows)]  # texts, perhaps
-            async with aclosing(self._fetched(self.vertices, unkept, name, is_brief=True)) as runs:
+        if column.is_closed and self.vertices.has_foreign(rows):
+            unkept = self.vertices.foreign(rows[tags == UNCACHED])  # texts, perhaps
+            runs = self._foreign.values(self.vertices, unkept, name, is_brief=True)
+            async with aclosing(runs):
                 async for some, values in runs:
                     chosen = rows.searchsorted(some[[type(it) is str for it in values]])
                     tags[chosen] = STRING

@@ -37,7 +37,7 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.budget import CacheBudget
 from cluster_core.columns.builder import Builder
 from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
-from cluster_core.columns.generation import Generation, Version, WantedIndex
+from cluster_core.columns.generation import Generation, Version, WantedGather, WantedIndex
 from cluster_core.columns.pool import CachePool
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.shard import Shard
@@ -239,6 +239,10 @@ class ColumnCache:
         generation = None if point.skip_intents else await self._reach(point, patience_s)
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
+        return self._in_use(generation)
+
+    def _in_use(self, generation: Generation | None) -> Generation | None:
+        """Start the background work that a read makes worthwhile."""
         self._budget.trim()
         if generation is not None and generation.wanted:
             self._start_deriving(generation)
@@ -254,10 +258,7 @@ class ColumnCache:
         if point.skip_intents or point.applied.keys() != set(self._router.partitions):
             return None
         self._note_read()
-        generation = await self._reach(point, GATHER_PATIENCE_S)
-        if (current := self._current) is not None and current.is_full:
-            self.build(current.point)
-        return generation
+        return self._in_use(await self._reach(point, GATHER_PATIENCE_S))
 
     def peek(self, point: ReadPoint) -> Generation | None:
         """Return the generation as it is. It serves ``point`` only where :meth:`is_complete`."""
@@ -705,7 +706,9 @@ class ColumnCache:
         with suppress(CacheFailed):
             await generation.preload()
             while generation.wanted and generation is self.latest:
-                wanted = generation.wanted.pop()
+                if isinstance(wanted := generation.wanted.pop(), WantedGather):
+                    await self._gather_kind(wanted)
+                    continue
                 names = wanted.also_decoded
                 with closing(
                     GraphView(generation, generation.watermark, names, _resting(), None)
@@ -715,6 +718,13 @@ class ColumnCache:
                     else:
                         await view.decode_kind(wanted.table, wanted.kind, wanted.key)
         self._budget.trim()
+
+    async def _gather_kind(self, wanted: WantedGather) -> None:
+        assert self._current is not None
+        generation, point = self._current.generation, self._current.point
+        view = GraphView(generation, point.timestamp, (), _resting(), None, self.gatherer(point))
+        with closing(view), suppress(KotobaError):  # statements gather what is still missing
+            await view.gather_kind(*wanted)
 
 
 def _continues(point: ReadPoint, watermark: Timestamp, applied: dict[Partition, int]) -> bool:

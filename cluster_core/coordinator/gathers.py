@@ -1,8 +1,8 @@
 """Gathers: read the properties of foreign rows by id, from the servers that hold their partitions.
 
-A holder answers for vertices from its column cache, which decodes a record once for all servers. It
-reads its store for edges, and when the cache is not ready or lacks one of the partitions. Either
-way the values are those of the request's snapshot.
+A holder answers from its column cache, which decodes a record once for all servers. It reads its
+store for a few edges, and when the cache is not ready or lacks one of the partitions. Either way
+the values are those of the request's snapshot.
 """
 
 from __future__ import annotations
@@ -18,8 +18,9 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.properties import LIST_TAGS, NULL, TEXT, UNCACHED, brief
-from cluster_core.columns.shard import Traffic
-from cluster_core.columns.table import as_ids
+from cluster_core.columns.shard import ForeignKeys, Traffic
+from cluster_core.columns.table import Table, as_ids
+from cluster_core.columns.traversal import edge_numbers
 from cluster_core.columns.view import GraphView, values_in
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.metrics import ColumnCacheMetrics
@@ -39,6 +40,8 @@ __all__ = ["GatherClient", "GatherServer"]
 
 RESPONSE_BYTES: Final = 1 << 20
 """A response ends with the run of values that exceeds this."""
+CACHED_EDGES_MIN: Final = 256
+"""Fewer edges are read from the store, since the cache needs an index to find them."""
 _RUN_ROWS: Final = 1_024
 _SLICE_US: Final = 2_000
 
@@ -66,9 +69,8 @@ class GatherClient:
         self._timeout_ms = timeout_ms
         self._suspects: set[NodeId] = set()
 
-    async def fetch(
-        self, ids: Array, partitions: Array, name: str | None, *, of_vertices: bool, is_brief: bool
-    ) -> list[Value]:
+    async def fetch(self, keys: ForeignKeys, name: str | None, *, is_brief: bool) -> list[Value]:
+        ids, partitions, types, ends = keys
         if name is not None and not _is_storable(name):
             return [None] * len(ids)
         values, end = np.empty(len(ids), object), len(ids)
@@ -76,12 +78,12 @@ class GatherClient:
         async def ask(server: NodeId, some: list[Partition]) -> None:
             nonlocal end
             places = np.isin(partitions, some).nonzero()[0]
-            joined, homes = ids.take(places).astype(">u8").tobytes(), partitions[places].tolist()
             request = GatherRequest(
                 self._point,
-                of_vertices,
-                joined,
-                homes,
+                _joined(ids.take(places)),
+                partitions.take(places).tolist(),
+                list(types),
+                _joined(ends[places]) if types else b"",
                 name,
                 is_brief,
                 self._names,
@@ -135,7 +137,9 @@ class GatherServer:
             raise NoLeader("a replica did not reach the snapshot in time") from None
 
     async def _generation_for(self, request: GatherRequest) -> Generation | None:
-        generation = await self._generation_at(request.point) if request.of_vertices else None
+        if request.types and len(request.partitions) < CACHED_EDGES_MIN:
+            return None
+        generation = await self._generation_at(request.point)
         held = None if generation is None else generation.held
         return generation if held is None or held.issuperset(request.partitions) else None
 
@@ -159,6 +163,10 @@ class GatherServer:
                 yield list(map(brief, values)) if request.is_brief else values
 
 
+def _joined(ids: Array) -> bytes:
+    return ids.astype(">u8").tobytes()
+
+
 def _is_storable(name: str) -> bool:
     """Return False for a name with a lone surrogate, which no property or request can have."""
     return name.encode(errors="ignore").decode() == name
@@ -168,13 +176,12 @@ async def _from_cache(generation: Generation, request: GatherRequest) -> _Runs:
     names, spend = request.also_decoded, TimeSlice(_SLICE_US).spend
     with closing(GraphView(generation, request.point.timestamp, names, spend, None)) as view:
         await view.hold_vertices()
-        table, ids = view.vertices, np.frombuffer(request.ids, ">u8")
-        for begin in range(0, len(ids), _RUN_ROWS):
-            numbers = generation.numbers_of([ids[begin : begin + _RUN_ROWS].tobytes()])
-            rows = view.rows(table, numbers)
-            if not view.exist(table, numbers).all() or table.has_foreign(rows):
-                raise CacheFailed("the column cache lacks an entity that a peer has")
-            if (values := await _from_column(view, rows, request)) is not None:
+        table, found = await _numbers(view, request)
+        if not view.exist(table, found).all() or table.has_foreign(view.rows(table, found)):
+            raise CacheFailed("the column cache lacks an entity that a peer has")
+        for begin in range(0, len(found), _RUN_ROWS):
+            rows = view.rows(table, found[begin : begin + _RUN_ROWS])
+            if (values := await _from_column(view, table, rows, request)) is not None:
                 yield values
                 continue
             async with aclosing(view.decoded(table, rows, request.name)) as runs:
@@ -182,11 +189,20 @@ async def _from_cache(generation: Generation, request: GatherRequest) -> _Runs:
                     yield list(map(brief, values)) if request.is_brief else values
 
 
-async def _from_column(view: GraphView, rows: Array, request: GatherRequest) -> list[Value] | None:
+async def _numbers(view: GraphView, request: GatherRequest) -> tuple[Table, Array]:
+    if not request.types:
+        return view.vertices, view.generation.numbers_of([request.ids])
+    ids, ends = np.frombuffer(request.ids, ">u8"), view.generation.numbers_of([request.ends])
+    return view.edges, await edge_numbers(view, tuple(request.types), ids, ends[::2], ends[1::2])
+
+
+async def _from_column(
+    view: GraphView, table: Table, rows: Array, request: GatherRequest
+) -> list[Value] | None:
     """Return None if the records must be decoded for some of the values."""
     if request.name is None:
         return None
-    column, tags, _ = await view.gather(view.vertices, rows, request.name)
+    column, tags, _ = await view.gather(table, rows, request.name)
     data, values = column.data.take(rows), np.empty(len(rows), object)
     for tag in np.unique(tags[tags != NULL]).tolist():
         if tag in LIST_TAGS or (tag == UNCACHED and not request.is_brief):

@@ -17,6 +17,7 @@ import pytest
 from cluster_core.catalog.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.budget import CacheBudget
+from cluster_core.columns.shard import ForeignKeys
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
 from cluster_core.coordinator import sharding
@@ -200,7 +201,7 @@ async def _gather(cluster: KotobaCluster, *, vertices: list[Digest]) -> None:
     ids = np.frombuffer(b"".join(map(id_of, vertices)), ">u8")
     partitions = np.array(database.partitions.of_each(vertices))
     gatherer = database.statements.columns.gatherer(point)
-    await gatherer.fetch(ids, partitions, "n", of_vertices=True, is_brief=True)
+    await gatherer.fetch(ForeignKeys(ids, partitions), "n", is_brief=True)
 
 
 async def _scatter_a_fragment(cluster: KotobaCluster) -> None:

@@ -19,11 +19,14 @@ class GatherRequest(msgspec.Struct, array_like=True, frozen=True):
     """Asks for a property of entities that exist at ``point``, or with None for their keys."""
 
     point: ReadPoint
-    of_vertices: bool
     ids: bytes
     """The ids, joined."""
     partitions: list[Partition]
     """The partition of each entity."""
+    types: list[str]
+    """The types that occur among edges. It is empty for vertices."""
+    ends: bytes
+    """The ids of the source and the target of each edge, joined."""
     name: str | None
     is_brief: bool
     """Values that no column keeps are replaced by empty bytes."""
@@ -34,6 +37,8 @@ class GatherRequest(msgspec.Struct, array_like=True, frozen=True):
     def __post_init__(self) -> None:
         if len(self.ids) != ID_BYTES * len(self.partitions):
             raise ValueError("each id needs a partition")
+        if len(self.ends) != (2 * len(self.ids) if self.types else 0):
+            raise ValueError("each edge needs two ends")
         if not self.point.applied.keys() >= set(self.partitions):
             raise ValueError("the partitions are not those of the snapshot")
         if not 0 <= self.point.timestamp < keys.TIMESTAMP_MAX:

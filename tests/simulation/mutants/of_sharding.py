@@ -6,10 +6,12 @@ import dataclasses
 from functools import partial
 from typing import Any
 
+import numpy as np
 import pytest
 from msgspec.structs import replace
 
 from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.view import GraphView
 from cluster_core.coordinator import gathers
 from cluster_core.coordinator.column_cache import ColumnCache
 from cluster_core.coordinator.gathers import GatherClient, GatherServer
@@ -160,11 +162,11 @@ def gathers_null_without_an_answer(patch: pytest.MonkeyPatch) -> None:
     """The properties that no replica has sent are taken for absent."""
     fetch = GatherClient.fetch
 
-    async def tolerant(self: GatherClient, ids: Any, *arguments: Any, **how: Any) -> Any:
+    async def tolerant(self: GatherClient, keys: Any, *arguments: Any, **how: Any) -> Any:
         try:
-            return await fetch(self, ids, *arguments, **how)
+            return await fetch(self, keys, *arguments, **how)
         except CacheFailed:
-            return [None] * len(ids)
+            return [None] * len(keys.ids)
 
     patch.setattr(GatherClient, "fetch", tolerant)
 
@@ -178,6 +180,18 @@ def pads_a_short_response(patch: pytest.MonkeyPatch) -> None:
         return found + [None] * (len(request.partitions) - len(found))
 
     patch.setattr(GatherClient, "_call", padding)
+
+
+def completes_replaced_rows(patch: pytest.MonkeyPatch) -> None:
+    """The background also gathers for rows that a newer version has replaced."""
+    gather_kind = GraphView.gather_kind
+
+    async def blind(self: GraphView, table: Any, kind: int, name: str) -> None:
+        await gather_kind(self, table, kind, name)
+        rows, column = table.foreign(np.arange(*table.base_range(kind))), self._columns[table, name]
+        await self._foreign.fill(table, rows, name, column)
+
+    patch.setattr(GraphView, "gather_kind", blind)
 
 
 def _merging_without(patch: pytest.MonkeyPatch, *fields: str) -> None:
@@ -294,6 +308,12 @@ MUTANTS = [
         "a gather asks again for what a response has left out",
         schedules.send_small_answers,
         "is null",
+    ),
+    _seen_by(
+        completes_replaced_rows,
+        "the background gathers only the versions that its snapshot sees",
+        schedules.gather_in_the_background,
+        "another snapshot",
     ),
     _seen_by(
         merges_no_predicates,

@@ -127,6 +127,7 @@ def test_a_sharded_cache_answers_like_a_whole_one(monkeypatch, budget):
     monkeypatch.setattr(sharding, "FORCED", True)
     monkeypatch.setattr(gathers, "RESPONSE_BYTES", 10)
     monkeypatch.setattr(gathers, "_RUN_ROWS", 3)
+    monkeypatch.setattr(gathers, "CACHED_EDGES_MIN", 3)
     monkeypatch.setattr(store, "OFFERED_BYTES_MIN", 1 << 30)
 
     async def scenario(world):

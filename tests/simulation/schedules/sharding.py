@@ -12,7 +12,7 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.columns import builder
+from cluster_core.columns import builder, generation
 from cluster_core.common.types import group_of
 from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.gathers import GatherServer
@@ -28,8 +28,8 @@ from tests.simulation.schedules.steps import IDLE, held, named, settle
 _CONFIG: Final = replace(IDLE, replication_factor=2)
 _NUMBERS: Final = list(range(24))
 _RING: Final = f"""
-UNWIND range(0, {_NUMBERS[-1]}) AS n CREATE (v:V {{n: n}}) WITH collect(v) AS ring
-UNWIND ring AS v WITH v, ring[v.n - 1] AS before CREATE (before)-[:NEXT {{n: v.n}}]->(v)
+UNWIND range(0, {_NUMBERS[-1]}) AS n CREATE (v:V {{n: n, m: n}}) WITH collect(v) AS ring
+UNWIND ring AS v WITH v, ring[v.n - 1] AS before CREATE (before)-[:NEXT {{n: v.n, m: v.n}}]->(v)
 """
 _SCATTERED: Final = "MATCH (v:V) RETURN v.n"
 _GATHERED: Final = "OPTIONAL MATCH (v:V) RETURN v.n"
@@ -143,6 +143,27 @@ async def read_around_a_write(world: World) -> None:
     assert min(traffic_of(world)) > 0
 
 
+async def gather_in_the_background(world: World) -> None:
+    """A column is completed after a write. Later statements read the present, and the past."""
+    node = await _ring(world)
+    cache = node.cluster.node.default.statements.columns
+    before = (await node.ask(lambda cluster: cluster.execute_cypher(_SCATTERED))).timestamp
+    first = cache.latest
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(generation, "GATHER_ROUND_ROWS", len(_NUMBERS))
+        await _column(
+            node, "MATCH (v:V)<-[e]-() WHERE v.n < 6 SET v.m = -1, e.m = -1 RETURN count(*)"
+        )
+        for match in ("(it:V)", "()-[it:NEXT]->()"):
+            await cached(node, f"OPTIONAL MATCH {match} WITH it WHERE it.n >= 18 RETURN it.m")
+            await cached(node, "MATCH (v) RETURN count(v)")  # the next read starts the work
+            await world.until(cache._deriving.done, 5, "the column is complete")
+            sent = traffic_of(world).gathered_rows
+            _require(await cached(node, f"OPTIONAL MATCH {match} RETURN it.m", as_of=before))
+            assert traffic_of(world).gathered_rows - sent <= 6, "only the changed rows are left"
+    assert cache.latest is first
+
+
 async def change_what_pieces_read(world: World) -> None:
     """Another write commits between a transaction's fragment and its own write."""
     node = await _ring(world)
@@ -179,5 +200,6 @@ SCHEDULES: Final = (
     send_small_answers,
     move_a_replica,
     read_around_a_write,
+    gather_in_the_background,
     change_what_pieces_read,
 )

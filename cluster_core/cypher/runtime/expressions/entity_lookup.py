@@ -9,7 +9,7 @@ from __future__ import annotations
 import numpy as np
 
 from cluster_core.columns.arrays import Array
-from cluster_core.columns.traversal import Traversal
+from cluster_core.columns.traversal import edge_numbers
 from cluster_core.columns.view import GraphView
 from cluster_core.cypher.runtime.vectors import Entities, Nodes, Objects, Relationships, Vector
 from cluster_core.cypher.values import Node, Relationship
@@ -33,14 +33,8 @@ async def entities_of(view: GraphView, vector: Vector) -> Entities | None:
 
 
 async def _edge_numbers(view: GraphView, relationships: list[Relationship]) -> Array:
-    """Search the edges between the ends of each relationship for its id."""
     sources = view.generation.numbers_of(it.source.id for it in relationships)
     targets = view.generation.numbers_of(it.target.id for it in relationships)
     ids = np.frombuffer(b"".join(it.id for it in relationships), ">u8")
-    numbers = np.zeros(len(relationships), np.int64)
-    traversal = await Traversal.of(view, "out", tuple(sorted({it.type for it in relationships})))
-    for hops in await traversal.between(sources, targets, view.sizes()):
-        is_same = view.edges.id.take(hops.edges) == ids.take(hops.owners)
-        numbers[hops.owners[is_same]] = hops.edges[is_same]
-        await view.spend(30 + len(is_same) // 20)
-    return numbers
+    types = tuple(sorted({it.type for it in relationships}))
+    return await edge_numbers(view, types, ids, sources, targets)

@@ -129,6 +129,7 @@ LOCAL = [
 def sharded(monkeypatch):
     monkeypatch.setattr(sharding, "FORCED", True)
     monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)  # spreads the nodes
+    monkeypatch.setattr(engine, "SCATTERED_COST_MIN", 0)
     monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(store, "TRACKED_COST_MIN", 0)
     monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
@@ -344,7 +345,7 @@ def test_a_streamed_piece_that_has_lost_its_value_index_is_filtered(monkeypatch)
 
 @pytest.mark.full
 def test_a_lagging_holder_delays_the_gathers_of_a_statement_briefly_and_once(monkeypatch) -> None:
-    monkeypatch.setattr("cluster_core.columns.view._GATHERED_ROWS_MAX", 10)
+    monkeypatch.setattr("cluster_core.columns.foreign.GATHERED_ROWS_MAX", 10)
     total = "OPTIONAL MATCH ()-[r:KNOWS]->() RETURN sum(r.{})"
 
     async def scenario(world):
