@@ -64,6 +64,8 @@ LONG_CHARACTERS: Final = 2_000
 """Preparation takes about 5 µs per character. Longer statements are prepared in a thread."""
 _CHARACTERS_PER_PAIR: Final = 8
 """The optimizer's time for one pair of pattern nodes, expressed in characters."""
+SCATTERED_COST_MIN: Final = 5_000
+"""A cheaper statement has no fragment: it reads so few rows that gathering them once costs less."""
 
 _THREAD: Final = ThreadPoolExecutor(1, "cypher")
 """A single thread, so the event loop keeps half of the interpreter under any load."""
@@ -217,8 +219,8 @@ class _QueryProgram:
         if self._mode == "explain":
             stats = await self._statistics(store)
             plan = await self._plan(stats)
-            if await self._cost_for_cache(store, stats, plan) is not None:
-                split = self._split if store.is_sharded else None
+            if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
+                split = self._split_at(cost) if store.is_sharded else None
                 plan = await self._cached_plan(store, stats, split)
             servers = store.fragment_servers().preferred() if plan.is_distributed else ()
             return Table(
@@ -243,7 +245,8 @@ class _QueryProgram:
             run.store = cast("Store", CachedStore(store, view))
             split = None
             if view.generation.held is not None:
-                split, run.store_cost = self._split, max(cost or 0.0, 0.0)
+                run.store_cost = max(cost or 0.0, 0.0)
+                split = self._split_at(run.store_cost)
             cached_plan = await self._cached_plan(store, stats, split)
             try:
                 return await self._first_part(cached_plan, run, columns, stream=stream)
@@ -257,6 +260,9 @@ class _QueryProgram:
     @cached_property
     def _split(self) -> Split | None:
         return split_of(self._query, self._info)
+
+    def _split_at(self, cost: float) -> Split | None:
+        return self._split if max(cost, 0) >= SCATTERED_COST_MIN else None
 
     async def run_piece(self, request: FragmentRequest, run: ExecutionContext) -> FragmentAnswer:
         store, split = run.store, self._split

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full]
 WITHIN_S = 240.0
 """The limit for each step. Only a failing test waits that long."""
 BUDGET_BYTES = 2 << 20
-COUNT, GROUPS, DIMENSIONS = 2_000, 4, 64
+COUNT, GROUPS, DIMENSIONS = 6_000, 4, 16
 OPTIONS = {"partition_count": 12, "column_cache_bytes_max": BUDGET_BYTES}
 SHARES = ("kotoba_column_cache_property_bytes", "kotoba_search_index_bytes")
 
@@ -50,7 +50,7 @@ def documents(random):
             "balance": 0,
             "text": " ".join(["rare"] * (n % 97 == 0) * (1 + n % 5) + ["common"] * (1 + n % 9)),
             "v": [random.gauss(0, 1) for _ in range(DIMENSIONS)],
-            "padding": random.randbytes(600).hex(),
+            "padding": random.randbytes(200).hex(),
         }
         for n in range(COUNT)
     ]

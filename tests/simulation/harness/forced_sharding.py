@@ -8,10 +8,12 @@ from typing import NamedTuple
 
 import pytest
 
+from cluster_core.columns import generation
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.coordinator import column_cache, gathers, sharding
 from cluster_core.coordinator.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment
+from cluster_core.cypher import engine
 from cluster_core.cypher.runtime.cached import fragments
 from tests.simulation.harness.world import World
 
@@ -22,6 +24,8 @@ __all__ = ["Traffic", "forced_sharding", "traffic_of"]
 def forced_sharding(*, small_answers: bool = False) -> Iterator[None]:
     """Shard every database, spread new vertices, and follow replica moves within a second.
 
+    Statements on a few rows take the paths of those on many.
+
     With ``small_answers``, a few rows split a piece of a fragment, or end a gather's response.
     """
     with pytest.MonkeyPatch.context() as patch:
@@ -29,6 +33,9 @@ def forced_sharding(*, small_answers: bool = False) -> Iterator[None]:
         patch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)
         patch.setattr(column_cache, "RESHARD_S", 0.5)
         patch.setattr(local_index, "REPLACE_AFTER_S", 0.5)
+        patch.setattr(generation, "GATHER_ROUND_ROWS", 1)
+        patch.setattr(gathers, "CACHED_EDGES_MIN", 2)
+        patch.setattr(engine, "SCATTERED_COST_MIN", 0)
         if small_answers:
             patch.setattr(fragments, "ANSWER_BYTES_MAX", 12)
             patch.setattr(fragments, "_SPLIT_FACTOR", 2)
