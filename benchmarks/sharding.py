@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from pathlib import Path
 from statistics import fmean, median
 from typing import Annotated, Final, NamedTuple
@@ -41,12 +42,13 @@ _UNLIMITED: Final = 1 << 40
 _MIB: Final = 1 << 20
 _CACHE_SHARE: Final = 1 / 4
 _SEARCH_SHARE: Final = 3 / 4
-_DIMENSIONS: Final = 128
+_DIMENSIONS: Final = 384
 _WORDS: Final = range(20, 60)
 _TOP: Final = 10
 _QUERIES: Final = 100
 _RUNS: Final = 8
 """The runs of a statement in one round, each with other parameters."""
+_WARM_UP_ROUNDS_MAX: Final = 40
 _WAIT_S: Final = 1_800.0
 _POLL_S: Final = 1.0
 """Longer than the interval at which a server updates its backlog metric."""
@@ -81,21 +83,26 @@ class Cost(NamedTuple):
     cpu_ms: float
     """That of all servers."""
     busiest_share: float
-    result_bytes: float
-    """The results of fragments and gathers that servers sent to each other."""
+    fragment_bytes: float
+    gathered_bytes: float
+    """The results of fragments, and of gathers, that servers sent to each other."""
     written_bytes: float
     """All that the servers wrote, with requests, heartbeats and the response to the client."""
     misses: float
     """Reads of RocksDB by a statement or fragment that wanted the cache."""
 
+    @property
+    def result_bytes(self) -> float:
+        return self.fragment_bytes + self.gathered_bytes
+
 
 class Comparison(NamedTuple):
-    """The median round of the large server and of the cluster, and the first run of each."""
+    """The median round of the large server and of the cluster, and the cold round of each."""
 
     large: Cost
     sharded: Cost
-    first_large: Cost
-    first_sharded: Cost
+    cold_large: Cost
+    cold_sharded: Cost
 
 
 @dataclass
@@ -114,9 +121,9 @@ class Results:
 
 
 def _graph(scale: float) -> list[Table]:
-    tables, count = {table.name: table for table in generate(scale)}, sizes(scale)["Product"]
-    products, texts = tables["Product"], sentences(count, _WORDS, seed=1)
-    embeddings = (";".join(map(str, it)) for it in clustered(count, 1, _DIMENSIONS))
+    tables, size = {table.name: table for table in generate(scale)}, sizes(scale)["Product"]
+    products, texts = tables["Product"], sentences(size, _WORDS, seed=1)
+    embeddings = (";".join(map(str, it)) for it in clustered(size, 1, _DIMENSIONS))
     rows = [(*row, *more) for row, *more in zip(products.rows, texts, embeddings, strict=True)]
     tables["Product"] = Table(
         "Product", products.properties | {"text": str, "embedding": list}, rows
@@ -219,42 +226,47 @@ def _are_scored_alike(ours: Rows, theirs: Rows) -> bool:
 def _cost(database: Kotoba, run: _Run, turns: range) -> tuple[Cost, list[Rows]]:
     """Return the mean cost of some runs, and their answers. Reading the metrics is not counted."""
 
-    def counters() -> tuple[float, float]:
-        names = "fragment_bytes", "gathered_bytes", "misses"
-        metrics = database.metrics()
-        *sent, misses = (sum(it[f"column_cache_{name}_total"] for it in metrics) for name in names)
-        return sum(sent), misses
+    def counters() -> list[float]:
+        names, metrics = ("fragment_bytes", "gathered_bytes", "misses"), database.metrics()
+        return [sum(it[f"column_cache_{name}_total"] for it in metrics) for name in names]
 
     cluster, before = database.cluster, counters()
     written, began = sum(written_bytes(cluster)), cpu_s(cluster)
     answers = [run(database, turn) for turn in turns]
     used = np.subtract(cpu_s(cluster), began)
     written = sum(written_bytes(cluster)) - written
-    sent, misses = np.subtract(counters(), before) / len(turns)
-    cpu_ms = 1_000 * used.sum() / len(turns)
-    return Cost(cpu_ms, used.max() / used.sum(), sent, written / len(turns), misses), answers
+    fragments, gathered, misses = np.subtract(counters(), before) / len(turns)
+    cpu_ms, busiest = 1_000 * used.sum() / len(turns), used.max() / used.sum()
+    return Cost(cpu_ms, busiest, fragments, gathered, written / len(turns), misses), answers
 
 
 def _rounds(
     databases: Sequence[Kotoba], run: _Run, rounds: int, statement: Statement | None
 ) -> list[tuple[Cost, Cost]]:
-    """Return each database's first run and median round. The databases take turns.
+    """Return each database's cold round and median round. The databases take turns.
 
-    One round warms up. With ``statement``, all must give the same answers.
+    The cold round follows one run, which derives adjacency and indexes. Further rounds warm up
+    until nothing is gathered. With ``statement``, all databases must give the same answers.
     """
-    costs: dict[Kotoba, list[Cost]] = {database: [] for database in databases}
-    for number in range(-1, 1 + rounds):
-        turns = range(max(1 + number * _RUNS, 0), 1 + (number + 1) * _RUNS)
-        answers = []
-        for database in databases[:: -1 if number % 2 else 1]:
-            cost, rows = _cost(database, run, turns)
-            costs[database].append(cost)
-            answers.append(rows)
-        if statement and not all(map(partial(are_equal, statement), answers[0], answers[-1])):
+    numbers = count()
+
+    def one_round(runs: int = _RUNS) -> list[Cost]:
+        first = _RUNS * (number := next(numbers))
+        order = databases[:: -1 if number % 2 else 1]
+        results = {it: _cost(it, run, range(first, first + runs)) for it in order}
+        answers = results[order[0]][1], results[order[-1]][1]
+        if statement and not all(map(partial(are_equal, statement), *answers)):
             raise RuntimeError(f"the answers to {statement.name!r} differ")
-    return [
-        (first, Cost(*map(median, zip(*timed, strict=True)))) for first, _, *timed in costs.values()
-    ]
+        return [results[it][0] for it in databases]
+
+    one_round(runs=1)
+    cold = one_round()
+    for _ in range(_WARM_UP_ROUNDS_MAX):
+        if not any(it.gathered_bytes for it in one_round()):
+            break
+    timed = zip(*(one_round() for _ in range(rounds)), strict=True)
+    medians = (Cost(*map(median, zip(*costs, strict=True))) for costs in timed)
+    return list(zip(cold, medians, strict=True))
 
 
 def _run_of(statement: Statement, scale: float) -> _Run:
@@ -267,8 +279,8 @@ def _compare(large: Kotoba, sharded: Kotoba, scale: float, rounds: int) -> dict[
     searches = [(f"search: {name}", run, None) for name, run in _searches().items()]
     comparisons = {}
     for name, run, statement in (*workload, *searches):
-        firsts, medians = zip(*_rounds([large, sharded], run, rounds, statement), strict=True)
-        comparisons[name] = Comparison(*medians, *firsts)
+        colds, medians = zip(*_rounds([large, sharded], run, rounds, statement), strict=True)
+        comparisons[name] = Comparison(*medians, *colds)
         say(f"  {name}: {medians[0].cpu_ms:.1f} and {medians[1].cpu_ms:.1f} ms of CPU")
     return comparisons
 
@@ -309,7 +321,7 @@ def _footprint_cells(results: Results, servers: int) -> list[str]:
 
 
 def _comparison_cells(comparison: Comparison) -> list[str]:
-    large, sharded, first_large, first_sharded = comparison
+    large, sharded, cold_large, cold_sharded = comparison
     return [
         f"{large.cpu_ms:,.1f}",
         f"{sharded.cpu_ms:,.1f}",
@@ -317,7 +329,7 @@ def _comparison_cells(comparison: Comparison) -> list[str]:
         f"{100 * sharded.busiest_share:.0f} %",
         f"{sharded.result_bytes / 1_000:,.1f}",
         f"{sharded.written_bytes / 1_000:,.1f}",
-        f"{first_large.cpu_ms:,.0f} and {first_sharded.cpu_ms:,.0f}",
+        f"{cold_sharded.cpu_ms / cold_large.cpu_ms:.1f}",
     ]
 
 
@@ -330,7 +342,7 @@ def report(results: Results) -> Iterator[str]:
     )
     yield from _table(
         f"statement | large server, CPU ms | {_SERVERS} servers, CPU ms | ratio | busiest server"
-        " | results, kB | all written, kB | first runs, CPU ms",
+        " | results, kB | all written, kB | ratio when cold",
         {name: _comparison_cells(it) for name, it in results.statements.items()},
     )
     yield from _table(
