@@ -76,10 +76,11 @@ class Gathered(NamedTuple):
 
     column: PropertyColumn
     tags: Array
+    data: Array
     rows: Array
 
     def take(self, chosen: Array) -> Gathered:
-        return Gathered(self.column, self.tags.take(chosen), self.rows.take(chosen))
+        return Gathered(self.column, *(it.take(chosen) for it in (self.tags, self.data, self.rows)))
 
 
 class GraphView:
@@ -292,7 +293,8 @@ class GraphView:
         column = self._columns.get((table, name)) or await self._column(table, name)
         if column.pages.absent:
             await column.pages.fetch(rows)
-        tags = column.tags.take(rows)
+        all_tags, all_data = column.pages.arrays  # one test of residency serves both
+        tags = all_tags.take(rows)
         if tags.min(initial=1) == UNDECODED:
             missing = np.unique(rows[tags == UNDECODED])
             await self._decode(table, missing, name)
@@ -301,8 +303,8 @@ class GraphView:
             if len(foreign := table.foreign(missing)):
                 self.generation.count_gathered(table, foreign, name, column)
             await column.pages.fetch(rows)
-            tags = column.tags.take(rows)
-        return Gathered(column, tags, rows)
+            tags = all_tags.take(rows)
+        return Gathered(column, tags, all_data.take(rows), rows)
 
     async def texts(self, column: PropertyColumn, rows: Array, data: Array) -> list[str]:
         """Return the strings of ``rows``, which all have the tag ``TEXT``, given their data."""
@@ -326,7 +328,8 @@ class GraphView:
                 await self._decode(table, some, name)
 
     async def gather_kind(self, table: Table, kind: int, name: str) -> None:
-        """Gather a property for the foreign base rows of a kind that this view sees."""
+        """Complete a column for the base rows of a kind: gather those that this view sees."""
+        await self.decode_kind(table, kind, name)
         column, (begin, end) = await self._column(table, name), table.base_range(kind)
         await self.hold_vertices()
         for first in range(begin, end, GATHERED_ROWS_MAX):

@@ -202,8 +202,8 @@ async def _from_column(
     """Return None if the records must be decoded for some of the values."""
     if request.name is None:
         return None
-    column, tags, _ = await view.gather(table, rows, request.name)
-    data, values = column.data.take(rows), np.empty(len(rows), object)
+    column, tags, data, _ = await view.gather(table, rows, request.name)
+    values = np.empty(len(rows), object)
     for tag in np.unique(tags[tags != NULL]).tolist():
         if tag in LIST_TAGS or (tag == UNCACHED and not request.is_brief):
             return None

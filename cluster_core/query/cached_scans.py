@@ -229,8 +229,9 @@ class _ColumnScan:
     async def _distinct(self, numbers: Array, name: str) -> tuple[list[Value], Array]:
         """Return the values of a property, and for each entity the index of its value."""
         view = self._view
-        column, tags, rows = await view.gather(self._table, view.rows(self._table, numbers), name)
-        values, codes, found = list[Value](), np.zeros(len(rows), np.int64), column.data.take(rows)
+        rows = view.rows(self._table, numbers)
+        column, tags, found, _ = await view.gather(self._table, rows, name)
+        values, codes = list[Value](), np.zeros(len(rows), np.int64)
         for tag in np.bincount(tags).nonzero()[0].tolist():
             if tag == UNCACHED or tag in LIST_TAGS:
                 raise _Unsuitable

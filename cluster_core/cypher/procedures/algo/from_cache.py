@@ -148,10 +148,9 @@ async def _changes_edges(
         return False
     if table.has_foreign(rows):  # only the version that the view sees can be gathered
         return True
-    column, before, _ = await view.gather(table, previous, selection.weight)
-    data = column.data.take(previous)
-    _, after, _ = await view.gather(table, rows, selection.weight)
-    return bool(((before != after) | (data != column.data.take(rows))).any())
+    before = await view.gather(table, previous, selection.weight)
+    after = await view.gather(table, rows, selection.weight)
+    return bool(((before.tags != after.tags) | (before.data != after.data)).any())
 
 
 # Reading.
@@ -213,10 +212,9 @@ async def _cached_nodes(builder: SubgraphBuilder, view: GraphView) -> Array:
 async def _cached_weights(selection: Selection, view: GraphView, edges: Array) -> Array:
     assert selection.weight is not None
     rows = view.edges.rows_at(edges, view.timestamp)
-    column, tags, _ = await view.gather(view.edges, rows, selection.weight)
+    _, tags, data, _ = await view.gather(view.edges, rows, selection.weight)
     if not ((tags == INTEGER) | (tags == FLOAT) | (tags == NULL)).all():
         raise not_a_number(selection)
-    data = column.data.take(rows)
     return checked_weights(
         selection, np.where(tags == FLOAT, data.view(np.float64), data), tags == NULL
     )

@@ -43,12 +43,12 @@ def column_vector(column: PropertyColumn, tag: int, data: Array, nulls: Array | 
     return Numbers(data != 0 if tag == BOOLEAN else data, nulls)
 
 
-async def cached_lists(run: ExecutionContext, gathered: Gathered, data: Array) -> Lists | None:
+async def cached_lists(run: ExecutionContext, gathered: Gathered) -> Lists | None:
     """Return None unless the values are null or lists with one type of item, within the limits.
 
-    ``data`` is that of the rows, whose chunks may have been evicted since. May raise BatchTooLong.
+    May raise BatchTooLong.
     """
-    column, tags, rows = gathered
+    column, tags, data, rows = gathered
     if (tag := int(tags.max())) not in LIST_TAGS or run.limits.cypher_value_bytes_max < _WEIGHT_MAX:
         return None
     nulls = tags == NULL

@@ -31,11 +31,11 @@ def reserve_texts(run: ExecutionContext, data: Array, rows: int, overhead: int) 
 
 async def cached_texts(run: ExecutionContext, gathered: Gathered) -> Texts | None:
     """Return None unless some values are texts, and all others are strings or null."""
-    column, tags, rows = gathered
+    column, tags, data, rows = gathered
     is_text, is_coded, nulls = tags == TEXT, tags == STRING, tags == NULL
     if not is_text.any() or not (is_text | is_coded | nulls).all():
         return None
-    data, entries = column.data.take(rows), np.zeros(len(rows), np.int64)
+    entries = np.zeros(len(rows), np.int64)
     chosen = is_text.nonzero()[0]
     distinct, firsts, places = distinct_of(rows.take(chosen))
     found = data.take(chosen.take(firsts))

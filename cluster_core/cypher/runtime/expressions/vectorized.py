@@ -184,14 +184,13 @@ class PropertyRead(Operation):
             return typed_values([it.properties.get(name) for it in elements])
         gathered = await subject.view.gather(subject.table, subject.rows(), self.name)
         if (typed := _typed(gathered)) is None:
-            typed = await cached_lists(run, gathered, gathered.column.data.take(gathered.rows))
+            typed = await cached_lists(run, gathered)
         if typed is None and len(subject) >= arrow.ROWS_MIN:
             typed = await cached_texts(run, gathered)
         return await self._mixed(run, subject, gathered) if typed is None else typed
 
     async def _mixed(self, run: ExecutionContext, subject: Entities, gathered: Gathered) -> Objects:
-        column, tags, rows = gathered
-        data = column.data.take(rows)
+        column, tags, data, rows = gathered
         if (tags == properties.OBJECT).all():
             return Objects(column.values(properties.OBJECT, data))
         values: list[Datum] = [None] * len(rows)
@@ -200,7 +199,7 @@ class PropertyRead(Operation):
             chosen = (tags == tag).nonzero()[0]
             found: list[Datum] = []
             is_list, part = tag in properties.LIST_TAGS, gathered.take(chosen)
-            if is_list and (lists := await cached_lists(run, part, data.take(chosen))):
+            if is_list and (lists := await cached_lists(run, part)):
                 run.require_short(len(rows), passing)
                 found = lists.values()
                 await run.spend(len(chosen) // 2)
@@ -212,10 +211,10 @@ class PropertyRead(Operation):
                         run.take(passing=sum(map(weight, some)))
                         run.require_short(len(rows), passing)
             elif tag == properties.TEXT:
-                reserve_texts(run, data.take(chosen), len(rows), TEXT_OBJECT_BYTES)
-                found += await subject.view.texts(column, part.rows, data.take(chosen))
+                reserve_texts(run, part.data, len(rows), TEXT_OBJECT_BYTES)
+                found += await subject.view.texts(column, part.rows, part.data)
             elif tag != properties.NULL:
-                found = column.values(tag, data.take(chosen))
+                found = column.values(tag, part.data)
             for index, value in zip(chosen.tolist(), found, strict=False):
                 values[index] = value
             await run.spend(len(chosen) // _STRINGS_PER_WORK)
@@ -288,7 +287,7 @@ async def _loaded(run: ExecutionContext, vector: Vector, kinds: set[type]) -> li
 
 def _typed(gathered: Gathered) -> Vector | None:
     """Return a typed vector if the values other than null have one type that allows it."""
-    column, tags, rows = gathered
+    column, tags, data, rows = gathered
     low, tag, nulls = tags.min(), tags.max(), None
     if tag == properties.NULL:
         return Scalar(None, len(rows))
@@ -300,19 +299,19 @@ def _typed(gathered: Gathered) -> Vector | None:
         nulls = tags == properties.NULL
         if not (nulls | (tags == tag)).all():
             return None
-    return column_vector(column, tag, column.data.take(rows), nulls)
+    return column_vector(column, tag, data, nulls)
 
 
 def _temporals(gathered: Gathered, highest: int) -> Temporals | None:
     """Like :func:`_typed`, for ticks. Only datetimes may differ in their tags."""
-    column, tags, rows = gathered
+    _, tags, data, _ = gathered
     nulls = tags == properties.NULL
     known = np.where(nulls, highest, tags.astype(np.int64))
     lowest, kind = int(known.min()), ticks.kind_of(highest)
     if lowest < ticks.FIRST_TAG or ticks.kind_of(lowest) is not kind:
         return None
     mask = nulls if nulls.any() else None
-    return Temporals.of_ticks(kind, column.data.take(rows), mask, ticks.offset_s_of(known))
+    return Temporals.of_ticks(kind, data, mask, ticks.offset_s_of(known))
 
 
 @dataclass(frozen=True, slots=True)
