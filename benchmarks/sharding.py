@@ -4,8 +4,8 @@ The graph is that of the Cypher benchmark, with a text and an embedding on each 
 server has no limits. The clusters have three replicas, and budgets that make them shard: a quarter
 of the large server's cache files, and three quarters of its search indexes, which must fit memory.
 
-All servers share this machine, so statements are compared by CPU time. It includes what the servers
-do periodically meanwhile. The first server coordinates every statement.
+All servers share this machine, so statements are compared by CPU time, less what the servers use
+while idle. The first server coordinates every statement.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ from benchmarks.cypher.shop import Table, generate, sizes
 from benchmarks.cypher.statements import STATEMENTS, Statement
 from benchmarks.search.text import sentences
 from benchmarks.search.vectors import clustered
-from benchmarks.usage import cpu_s, written_bytes
+from benchmarks.usage import core_percent, cpu_s, written_bytes
+from cluster_core.columns.arrays import Array
 
 __all__ = ["Results", "measure", "report"]
 
@@ -48,7 +49,8 @@ _TOP: Final = 10
 _QUERIES: Final = 100
 _RUNS: Final = 8
 """The runs of a statement in one round, each with other parameters."""
-_WARM_UP_ROUNDS_MAX: Final = 40
+_WARM_UP_S_MAX: Final = 30.0
+_IDLE_S: Final = 1.0
 _WAIT_S: Final = 1_800.0
 _POLL_S: Final = 1.0
 """Longer than the interval at which a server updates its backlog metric."""
@@ -75,6 +77,7 @@ class Footprint(NamedTuple):
     properties: float
     search_indexes: float
     cache_files: float
+    store: float
 
 
 class Cost(NamedTuple):
@@ -180,12 +183,20 @@ def _loaded(
         yield database
 
 
+def _size(folder: Path, pattern: str) -> int:
+    size = 0
+    for file in folder.glob(pattern):
+        with suppress(FileNotFoundError):  # a compaction has replaced it
+            size += file.stat().st_size
+    return size
+
+
 def _footprint(database: Kotoba) -> Footprint:
     metrics, nodes = database.metrics(), database.cluster.nodes.values()
     return Footprint(
         max(it["column_cache_property_bytes"] for it in metrics),
         max(it["search_index_bytes"] for it in metrics),
-        max(sum(it.stat().st_size for it in node.data_dir.glob("columns/*")) for node in nodes),
+        *(max(_size(it.data_dir, files) for it in nodes) for files in ("columns/*", "*.sst")),
     )
 
 
@@ -223,17 +234,20 @@ def _are_scored_alike(ours: Rows, theirs: Rows) -> bool:
     return all(hit in theirs for hit in ours if hit[1] > ours[-1][1])
 
 
-def _cost(database: Kotoba, run: _Run, turns: range) -> tuple[Cost, list[Rows]]:
-    """Return the mean cost of some runs, and their answers. Reading the metrics is not counted."""
+def _cost(database: Kotoba, run: _Run, turns: range, idle: Array) -> tuple[Cost, list[Rows]]:
+    """Return the mean cost of some runs, and their answers. Reading the metrics is not counted.
+
+    ``idle`` is the share of a core that each server uses without statements.
+    """
 
     def counters() -> list[float]:
         names, metrics = ("fragment_bytes", "gathered_bytes", "misses"), database.metrics()
         return [sum(it[f"column_cache_{name}_total"] for it in metrics) for name in names]
 
     cluster, before = database.cluster, counters()
-    written, began = sum(written_bytes(cluster)), cpu_s(cluster)
+    written, began, began_s = sum(written_bytes(cluster)), cpu_s(cluster), time.monotonic()
     answers = [run(database, turn) for turn in turns]
-    used = np.subtract(cpu_s(cluster), began)
+    used = np.subtract(cpu_s(cluster), began) - idle * (time.monotonic() - began_s)
     written = sum(written_bytes(cluster)) - written
     fragments, gathered, misses = np.subtract(counters(), before) / len(turns)
     cpu_ms, busiest = 1_000 * used.sum() / len(turns), used.max() / used.sum()
@@ -241,29 +255,33 @@ def _cost(database: Kotoba, run: _Run, turns: range) -> tuple[Cost, list[Rows]]:
 
 
 def _rounds(
-    databases: Sequence[Kotoba], run: _Run, rounds: int, statement: Statement | None
+    idle: dict[Kotoba, Array], run: _Run, rounds: int, statement: Statement | None
 ) -> list[tuple[Cost, Cost]]:
     """Return each database's cold round and median round. The databases take turns.
 
     The cold round follows one run, which derives adjacency and indexes. Further rounds warm up
     until nothing is gathered. With ``statement``, all databases must give the same answers.
+
+    ``idle`` has the databases, and the lowest idle CPU use seen so far. Any one sample may include
+    background work, and would flatter the statement.
     """
-    numbers = count()
+    numbers, databases = count(), list(idle)
+    for it in databases:
+        idle[it] = np.minimum(idle[it], np.array(core_percent(it.cluster, _IDLE_S)) / 100)
 
     def one_round(runs: int = _RUNS) -> list[Cost]:
         first = _RUNS * (number := next(numbers))
         order = databases[:: -1 if number % 2 else 1]
-        results = {it: _cost(it, run, range(first, first + runs)) for it in order}
+        results = {it: _cost(it, run, range(first, first + runs), idle[it]) for it in order}
         answers = results[order[0]][1], results[order[-1]][1]
         if statement and not all(map(partial(are_equal, statement), *answers)):
             raise RuntimeError(f"the answers to {statement.name!r} differ")
         return [results[it][0] for it in databases]
 
     one_round(runs=1)
-    cold = one_round()
-    for _ in range(_WARM_UP_ROUNDS_MAX):
-        if not any(it.gathered_bytes for it in one_round()):
-            break
+    cold, deadline = one_round(), time.monotonic() + _WARM_UP_S_MAX
+    while any(it.gathered_bytes for it in one_round()) and time.monotonic() < deadline:
+        pass
     timed = zip(*(one_round() for _ in range(rounds)), strict=True)
     medians = (Cost(*map(median, zip(*costs, strict=True))) for costs in timed)
     return list(zip(cold, medians, strict=True))
@@ -277,9 +295,9 @@ def _run_of(statement: Statement, scale: float) -> _Run:
 def _compare(large: Kotoba, sharded: Kotoba, scale: float, rounds: int) -> dict[str, Comparison]:
     workload = [(f"{it.kind}: {it.name}", _run_of(it, scale), it) for it in STATEMENTS]
     searches = [(f"search: {name}", run, None) for name, run in _searches().items()]
-    comparisons = {}
+    comparisons, idle = {}, dict.fromkeys((large, sharded), np.ones(1))
     for name, run, statement in (*workload, *searches):
-        colds, medians = zip(*_rounds([large, sharded], run, rounds, statement), strict=True)
+        colds, medians = zip(*_rounds(idle, run, rounds, statement), strict=True)
         comparisons[name] = Comparison(*medians, *colds)
         say(f"  {name}: {medians[0].cpu_ms:.1f} and {medians[1].cpu_ms:.1f} ms of CPU")
     return comparisons
@@ -299,8 +317,9 @@ def measure(folder: Path, scale: float, rounds: int) -> Results:
         with _loaded(folder / "wider", tables, _MORE_SERVERS, *budgets) as sharded:
             _inspect(sharded, large, products, results)
     with _loaded(folder / "tenth", _graph(scale / 10), _SERVERS, budgets[0] / 10, 0) as sharded:
+        idle = {sharded: np.ones(1)}
         for scan in _SCANS:
-            ((_, cost),) = _rounds([sharded], _run_of(scan, scale / 10), rounds, None)
+            ((_, cost),) = _rounds(idle, _run_of(scan, scale / 10), rounds, None)
             results.tenth[f"{scan.kind}: {scan.name}"] = cost
     return results
 
@@ -315,7 +334,7 @@ def _table(header: str, rows: Mapping[str, Sequence[str]]) -> Iterator[str]:
 
 def _footprint_cells(results: Results, servers: int) -> list[str]:
     pairs = zip(results.footprints[servers], results.footprints[1], strict=True)
-    cells = [f"{size / _MIB:,.1f} MiB, {100 * size / whole:.0f} %" for size, whole in pairs]
+    cells = [f"{size / _MIB:,.1f} MiB, {100 * size / (whole or 1):.0f} %" for size, whole in pairs]
     scores = f"{results.equal_scores[servers]} of {_QUERIES}"
     return [*cells, f"{results.recalls[servers]:.3f}", scores]
 
@@ -337,7 +356,7 @@ def report(results: Results) -> Iterator[str]:
     """Yield the results as Markdown."""
     yield f"{results.nodes:,} nodes and {results.relationships:,} relationships."
     yield from _table(
-        "servers | properties | search indexes | cache files | recall | equal full-text scores",
+        "servers | properties | search indexes | cache files | store | recall | equal text scores",
         {str(servers): _footprint_cells(results, servers) for servers in results.footprints},
     )
     yield from _table(
@@ -346,9 +365,12 @@ def report(results: Results) -> Iterator[str]:
         {name: _comparison_cells(it) for name, it in results.statements.items()},
     )
     yield from _table(
-        "statement | results at a tenth of the data, bytes | at all of it",
+        "statement | results at a tenth of the data, bytes | at all of it | CPU ms at a tenth",
         {
-            name: [f"{it.result_bytes:,.0f}" for it in (tenth, results.statements[name].sharded)]
+            name: [
+                *(f"{it.result_bytes:,.0f}" for it in (tenth, results.statements[name].sharded)),
+                f"{tenth.cpu_ms:,.1f}",
+            ]
             for name, tenth in results.tenth.items()
         },
     )
