@@ -555,6 +555,11 @@ class Generation:
             numbers[missing] = [self._new_vertices.get(it, 0) for it in keys[missing].tolist()]
         return numbers
 
+    def new_edge_numbers(self, ids: Array, sources: Array) -> Array:
+        """Return the numbers of the tail's edges, whether or not they still exist; 0 for others."""
+        keys = zip(ids.tolist(), sources.tolist(), strict=True)
+        return np.fromiter((self._new_edges.get(it, 0) for it in keys), np.int64)
+
     def _vertex(self, id: int) -> int:
         keys, numbers = self.directory
         place = bisect_left(known := keys.data, id)

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from cluster_core.columns.adjacency import Adjacency, PairIndex
+from cluster_core.columns.adjacency import Adjacency, PairIndex, pair_keys
 from cluster_core.columns.arrays import EMPTY, Array, Postings, compute, cuts, gather, spread
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.read_log import Lists
@@ -116,6 +116,11 @@ class Traversal:
         return Traversal(
             self._view, self._asked, [it for it in self._lists if it.outward == outward]
         )
+
+    def of_base(self) -> Traversal:
+        """Return the part of this traversal that leaves out the edges of the tail."""
+        lists = [it for it in self._lists if not isinstance(it.adjacency, _Recent)]
+        return Traversal(self._view, self._asked, lists)
 
     def expand(
         self,
@@ -248,13 +253,26 @@ class Traversal:
 async def edge_numbers(
     view: GraphView, types: tuple[str, ...], ids: Array, sources: Array, targets: Array
 ) -> Array:
-    """Search the edges between each pair of vertices for an id. Return 0 where there is none."""
-    numbers = np.zeros(len(ids), np.int64)
-    traversal = await Traversal.of(view, "out", types)
-    for hops in await traversal.between(sources, targets, view.sizes()):
-        is_same = view.edges.id.take(hops.edges) == ids.take(hops.owners)
-        numbers[hops.owners[is_same]] = hops.edges[is_same]
-        await view.spend(30 + len(is_same) // 20)
+    """Find edges by their ids and ends. Return 0 for those that the view does not see.
+
+    The base's edges between two vertices are searched once, however many of them are wanted. The
+    tail's are looked up by id, because it has no index of pairs.
+    """
+    base, keys = (await Traversal.of(view, "out", types)).of_base(), ids.astype(np.uint64)
+    _, pairs = np.unique(pair_keys(sources, targets), return_index=True)
+    distinct, places = np.unique(keys, return_inverse=True)
+    found, found_sources = np.zeros((2, len(distinct)), np.int64)
+    for hops in await base.between(nears := sources.take(pairs), targets.take(pairs), view.sizes()):
+        candidates = view.edges.id.take(hops.edges)
+        at = distinct.searchsorted(candidates).clip(max=len(distinct) - 1)
+        is_wanted = distinct.take(at) == candidates
+        found[at[is_wanted]] = hops.edges[is_wanted]
+        found_sources[at[is_wanted]] = nears.take(hops.owners[is_wanted])
+        await view.spend(30 + len(at) // 10)
+    numbers = np.where(found_sources.take(places) == sources, found.take(places), 0)
+    if len(missing := (numbers == 0).nonzero()[0]):
+        new = view.generation.new_edge_numbers(keys.take(missing), sources.take(missing))
+        numbers[missing] = np.where(view.exist(view.edges, new), new, 0)
     return numbers
 
 

@@ -9,10 +9,11 @@ from dataclasses import replace
 
 import pytest
 
+from cluster_core.columns import traversal
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.coordinator import sharding
+from cluster_core.coordinator import gathers, sharding
 from cluster_core.coordinator.statements import results
 from cluster_core.coordinator.statements.execution import fragment_server, scatter, store
 from cluster_core.coordinator.statements.writes import cid_assignment
@@ -255,6 +256,45 @@ def test_the_nodes_of_pieces_take_no_more_memory_than_local_ones() -> None:
         assert result.rows == [[6_000]]
         assert steps(result.plan, "Piece")
 
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_a_holder_finds_the_relationships_of_a_hub_in_linear_time(monkeypatch) -> None:
+    degree, candidates, costs = 40, [], []
+    spread, edge_numbers = traversal.spread, gathers.edge_numbers
+    each = f"UNWIND range(1, {degree}) AS n CREATE"
+
+    def counting(starts, counts):
+        candidates.append(counts.sum())
+        return spread(starts, counts)
+
+    async def measured(*arguments):
+        candidates.clear()
+        numbers = await edge_numbers(*arguments)
+        assert numbers.all()
+        costs.append(sum(candidates) / len(numbers))
+        return numbers
+
+    async def read_everywhere(world, type_):
+        match = f"OPTIONAL MATCH (:Hub)-[r:{type_}]->()"
+        for result, expected in ("count(r)", degree), ("sum(r.n)", degree * (degree + 1) // 2):
+            costs.clear()
+            for node in world.nodes:
+                text = f"{match} RETURN {result}"
+                found = await node.ask(lambda it, text=text: it.execute_cypher(text))
+                assert found.rows == [[expected]]
+        assert costs and max(costs) <= 1, type_
+
+    async def scenario(world):
+        await run(world, f"CREATE (a:Hub), (b) WITH * {each} (a)-[:PARALLEL {{n: n}}]->(b)")
+        await read_everywhere(world, "PARALLEL")
+        await run(world, f"MATCH (a:Hub) {each} (a)-[:RECENT {{n: n}}]->()")
+        await read_everywhere(world, "RECENT")
+
+    monkeypatch.setattr(gathers, "CACHED_EDGES_MIN", 1)
+    monkeypatch.setattr(gathers, "edge_numbers", measured)
+    monkeypatch.setattr(traversal, "spread", counting)
     on_five_servers(scenario)
 
 
