@@ -13,9 +13,11 @@ from dataclasses import dataclass
 from itertools import compress, zip_longest
 from typing import Final
 
+import numpy as np
 from msgspec.structs import replace
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.view import GraphView
 from cluster_core.cypher.fragments import (
     Answered,
     Failure,
@@ -30,10 +32,10 @@ from cluster_core.cypher.runtime.cached.scans import CachedScan, Lookup
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, PieceUsage, ResourceUsage
 from cluster_core.cypher.runtime.expressions.entity_lookup import entities_of
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Pipeline, flow_batches
-from cluster_core.cypher.runtime.vectors import typed_values
+from cluster_core.cypher.runtime.vectors import Vector, typed_values
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Search
-from cluster_core.cypher.values import Element, Node
+from cluster_core.cypher.values import Datum, Element, Node
 from cluster_core.scan.plan import Comparison
 
 __all__ = ["AnchorScan", "Scatter", "answer_of"]
@@ -188,13 +190,21 @@ class Scatter(BatchStage):
             count, columns = decode_batch(data)
             self.keep(decoded_bytes := len(data) + ITEM_BYTES * count * len(columns))
             await run.spend(count + len(data) // _BYTES_PER_WORK)
-            vectors = dict(zip(self.outputs, map(typed_values, columns), strict=True))
-            for slot, values in zip(self.outputs, columns, strict=True):
-                if type(values[0]) is Node:  # as numbers, they take little memory to group or sort
-                    vectors[slot] = await entities_of(run.graph, vectors[slot]) or vectors[slot]
-            yield ColumnBatch(count, len(self.seed), vectors)
+            vectors = [await _vector_of(run.graph, values) for values in columns]
+            yield ColumnBatch(count, len(self.seed), dict(zip(self.outputs, vectors, strict=True)))
             self.keep(-decoded_bytes)
         self.release()
+
+
+async def _vector_of(view: GraphView, values: list[Datum]) -> Vector:
+    """Turn nodes into numbers, which take little memory to group or sort."""
+    if type(next((it for it in values if it is not None), None)) is Node:
+        places = [at for at, value in enumerate(values) if value is not None]
+        if nodes := await entities_of(view, typed_values([values[at] for at in places])):
+            numbers = np.zeros(len(values), np.int64)
+            numbers[places] = nodes.codes
+            return nodes.with_codes(numbers)
+    return typed_values(values)
 
 
 def _unfinished(answers: list[Answered]) -> tuple[list[Piece], list[Piece]]:

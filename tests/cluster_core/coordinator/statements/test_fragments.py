@@ -255,6 +255,9 @@ def test_the_nodes_of_pieces_take_no_more_memory_than_local_ones() -> None:
         result = await run(world, "PROFILE MATCH (i:Item) WHERE i.n > 0 RETURN count(DISTINCT i)")
         assert result.rows == [[6_000]]
         assert steps(result.plan, "Piece")
+        some = "CASE WHEN i.n % 30 > 0 THEN i END"
+        result = await run(world, f"MATCH (i:Item) RETURN count(DISTINCT {some})")
+        assert result.rows == [[5_800]]
 
     on_five_servers(scenario)
 
