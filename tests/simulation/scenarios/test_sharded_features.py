@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 
@@ -16,6 +17,7 @@ from cluster_core.cypher.procedures.algo import jobs
 from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.cypher.values import Element
 from cluster_core.errors import KotobaError
+from cluster_core.graph.model.events import Change
 from cluster_core.replication.rpc import PeerRpc
 from kotoba_server.bolt.framing import Chunks, Version
 from kotoba_server.bolt.handler import BoltHandler
@@ -212,6 +214,20 @@ async def changes(cluster):
     return found
 
 
+async def events(cluster):
+    """Read the subscription behind ``/v1/events``, which sends whole entities."""
+    found, subscription = [], cluster.subscribe_events(["Change"], entities=True)
+    with closing(subscription):
+        await anext(subscription)
+        await rows_of([f"MATCH (t:Town {{size: 1}}) SET t.n = {it}t.n" for it in "--"], cluster)
+        async for event in subscription:
+            if isinstance(event, Change):
+                found.append(event.entity.properties)
+            if len(found) == 10:
+                return unordered(found)
+    pytest.fail("the subscription has ended")
+
+
 def http_client(cluster, **options):
     transport = httpx.ASGITransport(create_app(cluster))
     return httpx.AsyncClient(transport=transport, base_url="http://server", **options)
@@ -279,6 +295,7 @@ CASES = {
     **{name: partial(rows_of, statements) for name, statements in STATEMENTS.items()},
     "refusals": refusals,
     "change data capture": changes,
+    "events": events,
     "JSON routes": json_routes,
     "Bolt transaction": bolt_transaction,
 }
