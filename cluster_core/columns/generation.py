@@ -71,9 +71,9 @@ the rest. That bounds the work that may be wasted.
 DECODED_ROWS_MIN: Final = 5_000
 """Statements soon decode all of a smaller kind themselves."""
 GATHER_ROUND_ROWS: Final = 2_000
-"""The round trips of a gather take as much CPU time as so many of its rows."""
+"""The round trips of a gather take as much CPU time as this many of its rows."""
 _GATHERED_SHARE: Final = 8
-"""The background gathers a property for a kind only if that takes the budget divided by this."""
+"""A property is gathered for a whole kind only if that takes at most the budget divided by this."""
 
 
 class Sized(Protocol):

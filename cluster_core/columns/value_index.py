@@ -64,9 +64,9 @@ class ValueIndex:
         self.end = end
         """The rows below this one are indexed, or pending."""
         self.pending = pending
-        """The foreign rows that no view has entered yet, ascending. Only one that sees them can."""
+        """The foreign rows that are not indexed yet, ascending. A view adds those that it sees."""
         self.entering = asyncio.Lock()
-        """Held while pending rows are entered."""
+        """Held while pending rows are added."""
 
     def replace_base(self, base: IndexPart) -> None:
         self.base, self._base_bytes = base, base.size_bytes

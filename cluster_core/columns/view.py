@@ -127,10 +127,8 @@ class GraphView:
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
         if gatherer is not None:
-            self._foreign, self.gathered = (
-                ForeignRows(generation, gatherer, spend),
-                gatherer.traffic,
-            )
+            self._foreign = ForeignRows(generation, gatherer, spend)
+            self.gathered = gatherer.traffic
         generation.readers.add(self)
 
     def close(self) -> None:
@@ -550,7 +548,7 @@ class GraphView:
                 tags[chosen], data[chosen] = STRING, list(map(column.key_of, texts))
             await self.spend(len(chosen) + len(some) // 100)
         if column.is_closed and self.vertices.has_foreign(rows):
-            unkept = self.vertices.foreign(rows[tags == UNCACHED])  # texts, perhaps
+            unkept = self.vertices.foreign(rows[tags == UNCACHED])  # these may be strings
             runs = self._foreign.values(self.vertices, unkept, name, is_brief=True)
             async with aclosing(runs):
                 async for some, values in runs:

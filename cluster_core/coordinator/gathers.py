@@ -75,9 +75,9 @@ class GatherClient:
             return [None] * len(ids)
         values, end = np.empty(len(ids), object), len(ids)
 
-        async def ask(server: NodeId, some: list[Partition]) -> None:
+        async def ask(server: NodeId, assigned: list[Partition]) -> None:
             nonlocal end
-            places = np.isin(partitions, some).nonzero()[0]
+            places = np.isin(partitions, assigned).nonzero()[0]
             request = GatherRequest(
                 self._point,
                 _joined(ids.take(places)),

@@ -90,27 +90,27 @@ class Sharding:
         its partitions go to their other replicas. Those that all replicas have failed are asked for
         again until ``deadline``, and then go to ``fallback``. Without one this raises Unavailable.
 
-        ``suspects`` collects the servers that fail. A later call with that set asks them last, or
-        one that hangs would delay every request of a statement.
+        ``suspects`` collects the servers that fail. A later call with that set asks them last.
+        Otherwise a server that hangs would delay every request of a statement.
         """
         answers, missing, reason = list[T](), set(partitions), "none is connected"
         avoided, failures = set(suspects or ()), set[NodeId]()
 
-        async def spread(some: Iterable[Partition], failed: frozenset[NodeId]) -> None:
-            await together([attempt(*it, failed) for it in self.holders(some, failed).items()])
+        async def spread(part: Iterable[Partition], failed: frozenset[NodeId]) -> None:
+            await together([attempt(*it, failed) for it in self.holders(part, failed).items()])
 
-        async def attempt(server: NodeId, some: list[Partition], failed: frozenset[NodeId]) -> None:
+        async def attempt(server: NodeId, part: list[Partition], failed: frozenset[NodeId]) -> None:
             nonlocal reason
             if server not in avoided:
                 try:
-                    answers.append(await ask(server, some))
+                    answers.append(await ask(server, part))
                 except (RetryError, OutcomeUnknown) as error:
                     reason = error.detail
                     failures.add(server)
                 else:
-                    missing.difference_update(some)
+                    missing.difference_update(part)
                     return
-            await spread(some, failed | {server})
+            await spread(part, failed | {server})
 
         await spread(missing, frozenset())
         if missing and avoided:

@@ -155,7 +155,7 @@ class _Splitter:
         return [partial], replace(projection, values=keys, aggregates=merged)
 
     def windowed(self, projection: Projection) -> tuple[list[Projection], Projection]:
-        """The sort keys travel too, so that the coordinator reads no property to sort."""
+        """Send the sort keys too, so that the coordinator reads no property to sort."""
         columns = [slot for slot, _ in projection.values]
         partial, merge = replace(projection), replace(projection, values=_passed(columns))
         if projection.limit is None:

@@ -30,7 +30,7 @@ from cluster_core.errors import HistoryCollected, OutcomeUnknown, Unavailable
 __all__ = ["serve_fragment"]
 
 LISTED_READS_MAX: Final = 1_000
-"""A piece returns so many keys of each kind for the read set, and widens more to their labels."""
+"""The most keys of each kind that a piece returns for the read set. More are widened to labels."""
 
 
 async def serve_fragment(context: StatementContext, caller: NodeId, body: bytes) -> bytes:

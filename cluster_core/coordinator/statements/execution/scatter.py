@@ -68,11 +68,11 @@ class FragmentClient:
                 tracker.merge(response.reads)
             return Answered(server, piece, response.answer)
 
-        async def give_back(partitions: list[Partition]) -> Answered:
+        async def decline(partitions: list[Partition]) -> Answered:
             piece = replace(request.piece, partitions=tuple(partitions))
             return Answered(self._rpc.node_id, piece, FragmentAnswer("declined"))
 
         answers = await self._sharding.scatter(
-            request.piece.partitions, ask, fallback=give_back, suspects=self._suspects
+            request.piece.partitions, ask, fallback=decline, suspects=self._suspects
         )
         return sorted(answers, key=lambda it: it.piece.partitions)  # float sums depend on order

@@ -45,7 +45,7 @@ ANSWER_BYTES_MAX: Final = 2 << 20
 PARAMETER_BYTES_MAX: Final = 1 << 20
 """A statement with larger parameters, which every request would repeat, is not scattered."""
 _ANSWER_MEMORY_SHARE: Final = 64
-"""An answer takes at most one in so many bytes of the memory limit, as each server sends one."""
+"""An answer takes at most the memory limit divided by this, since each server sends one."""
 _SPLIT_FACTOR: Final = 8
 _BUCKETS_MAX: Final = _SPLIT_FACTOR**3
 """A piece that is too large even then probably has a single anchor with many rows."""

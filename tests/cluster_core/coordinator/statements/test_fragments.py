@@ -287,7 +287,7 @@ def test_a_holder_finds_the_relationships_of_a_hub_in_linear_time(monkeypatch) -
                 text = f"{match} RETURN {result}"
                 found = await node.ask(lambda it, text=text: it.execute_cypher(text))
                 assert found.rows == [[expected]]
-        assert costs and max(costs) <= 1, type_
+        assert max(costs) <= 1, type_
 
     async def scenario(world):
         await run(world, f"CREATE (a:Hub), (b) WITH * {each} (a)-[:PARALLEL {{n: n}}]->(b)")
