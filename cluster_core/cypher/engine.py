@@ -124,11 +124,15 @@ async def run_fragment(
     except CypherError as error:
         return FragmentAnswer(Failure.of(error))
     except TooLarge as error:
-        if error.extra.get("name") != "cypher_memory_bytes_max":
+        if not _exceeds_memory(error):
             raise
         return FragmentAnswer("too large")  # a partial state may be larger than the merged one
     finally:
         run.close()
+
+
+def _exceeds_memory(error: TooLarge) -> bool:
+    return error.extra.get("name") == "cypher_memory_bytes_max"
 
 
 def review_of(program: Program) -> Review:
@@ -236,16 +240,15 @@ class _QueryProgram:
         start = partial(
             ExecutionContext, store, parameters, function_context, governor, self.limits
         )
-        run = start()
-        if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
-            run.view = await store.columns(cost, plan.properties, run.spend)
-        if (view := run.view) is not None:
+        run, may_scatter = start(), True
+        cost = await self._cost_for_cache(store, stats, plan)
+        while cost is not None and (view := await store.columns(cost, plan.properties, run.spend)):
             budget = view.generation.file.budget
             view.limit_batches(run.batch_rows)
-            run.store = cast("Store", CachedStore(store, view))
+            run.view, run.store = view, cast("Store", CachedStore(store, view))
             split = None
-            if view.generation.held is not None:
-                run.store_cost = max(cost or 0.0, 0.0)
+            if may_scatter and view.generation.held is not None:
+                run.store_cost = max(cost, 0.0)
                 split = self._split_at(run.store_cost)
             cached_plan = await self._cached_plan(store, stats, split)
             try:
@@ -254,7 +257,11 @@ class _QueryProgram:
                 if run.view is None:  # a procedure has failed, after the statement began to write
                     raise
                 budget.count_fallback()
-                run = start()
+                run, cost = start(), None
+            except TooLarge as error:
+                if run.view is None or not (cached_plan.is_distributed and _exceeds_memory(error)):
+                    raise
+                run, may_scatter = start(), False  # received rows take more memory than cached ones
         return await self._first_part(plan, run, columns, stream=stream)
 
     @cached_property

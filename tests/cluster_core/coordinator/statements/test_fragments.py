@@ -256,8 +256,25 @@ def test_the_nodes_of_pieces_take_no_more_memory_than_local_ones() -> None:
         assert result.rows == [[6_000]]
         assert steps(result.plan, "Piece")
         some = "CASE WHEN i.n % 30 > 0 THEN i END"
-        result = await run(world, f"MATCH (i:Item) RETURN count(DISTINCT {some})")
+        result = await run(world, f"PROFILE MATCH (i:Item) RETURN count(DISTINCT {some})")
         assert result.rows == [[5_800]]
+        assert steps(result.plan, "Piece")
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_a_statement_whose_pieces_are_too_large_to_merge_runs_without_them() -> None:
+    async def scenario(world):
+        for _ in range(30):
+            await run(world, "UNWIND range(1, 200) AS n CREATE (:Item {n: n})-[:R {n: n}]->()")
+        for text, expected in (
+            ("MATCH ()-[r:R]->() WHERE r.n > 0 RETURN count(DISTINCT r)", 6_000),
+            ("MATCH (i:Item) WITH i, sum(i.n) AS s, avg(i.n) AS a RETURN sum(s + a)", 1_206_000),
+        ):
+            result = await run(world, f"PROFILE {text}")
+            assert (result.rows, steps(result.plan, "Fragment")) == ([[expected]], [])
+            assert steps((await run(world, f"EXPLAIN {text}")).plan, "Fragment")
 
     on_five_servers(scenario)
 
