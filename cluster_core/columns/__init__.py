@@ -15,6 +15,6 @@ only within their generation, so they never leave a statement. Number 0 is null.
 - ``properties.py`` decodes property columns on demand, and ``value_index.py`` sorts them.
 - ``key_lists.py`` decodes the names of the properties in the same way.
 - ``statistics.py`` counts edges for the optimizer, and ``read_log.py`` notes reads for a commit.
-- ``shard.py`` tells the rows that have their properties from those whose properties are gathered.
+- ``shard.py`` says which rows have their properties, and ``foreign.py`` gathers those of the rest.
 - ``view.py`` and ``traversal.py`` read a generation at one timestamp.
 """
