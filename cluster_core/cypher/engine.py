@@ -224,7 +224,7 @@ class _QueryProgram:
             stats = await self._statistics(store)
             plan = await self._plan(stats)
             if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
-                split = self._split_at(cost) if store.is_sharded else None
+                split = self._split_at(cost + plan.spared_cost) if store.is_sharded else None
                 plan = await self._cached_plan(store, stats, split)
             servers = store.fragment_servers().preferred() if plan.is_distributed else ()
             return Table(
@@ -249,7 +249,7 @@ class _QueryProgram:
             split = None
             if may_scatter and view.generation.held is not None:
                 run.store_cost = max(cost, 0.0)
-                split = self._split_at(run.store_cost)
+                split = self._split_at(cost + plan.spared_cost)
             cached_plan = await self._cached_plan(store, stats, split)
             try:
                 return await self._first_part(cached_plan, run, columns, stream=stream)

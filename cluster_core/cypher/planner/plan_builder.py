@@ -54,6 +54,8 @@ class Statement:
     """The estimated cost of all patterns, in the optimizer's unit."""
     scan_cost: float = 0.0
     """The part of ``cost`` that is expected on average, without lookups by key or by CID."""
+    spared_cost: float = 0.0
+    """The further cost if a ``LIMIT`` is never reached."""
     hops: int = 0
     has_order: bool = False
     """An operator planned so far produces its rows in an order that the client may rely on."""

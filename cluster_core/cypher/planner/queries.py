@@ -63,6 +63,8 @@ class Plan:
     If the statement writes, it is only what the column cache would save, and may be negative.
     """
     properties: tuple[str, ...]
+    spared_cost: float = 0.0
+    """The further cost if a ``LIMIT`` is never reached."""
 
     @property
     def is_distributed(self) -> bool:
@@ -99,7 +101,8 @@ def plan_statement(
                 _around_first_write(query, info, split.rest, builder, graph_stats)
             else:
                 _clauses(split.rest, builder, demand_at_end(query))
-    return Plan(builder.operators, statement.width, cost, tuple(statement.properties))
+    properties = tuple(statement.properties)
+    return Plan(builder.operators, statement.width, cost, properties, statement.spared_cost)
 
 
 def plan_fragment(

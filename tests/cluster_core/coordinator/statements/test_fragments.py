@@ -607,3 +607,19 @@ def test_a_statement_that_writes_scatters_its_reads(monkeypatch) -> None:
         assert (await run(world, TOTAL)).rows == [[SUM + PEOPLE // 4 + 200 + PEOPLE + 1000]]
 
     on_five_servers(scenario)
+
+
+@pytest.mark.full
+def test_only_a_statement_that_may_read_many_rows_is_scattered(monkeypatch):
+    monkeypatch.setattr(engine, "SCATTERED_COST_MIN", 1_000)
+
+    async def is_scattered(world, text):
+        return bool(steps((await run(world, f"PROFILE {text}")).plan, "Fragment"))
+
+    async def scenario(world):
+        await run(world, "UNWIND range(1, 1000) AS n CREATE (:Many {n: n})")
+        assert not await is_scattered(world, "MATCH (p:Person) RETURN sum(p.n)")
+        assert await is_scattered(world, "MATCH (m:Many) RETURN sum(m.n)")
+        assert await is_scattered(world, "MATCH (m:Many) WHERE m.n % 999 = 0 RETURN m LIMIT 1")
+
+    on_five_servers(scenario)
