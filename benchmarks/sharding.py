@@ -49,8 +49,12 @@ _TOP: Final = 10
 _QUERIES: Final = 100
 _RUNS: Final = 8
 """The runs of a statement in one round, each with other parameters."""
+_WARM_UP_S_MIN: Final = 3.0
 _WARM_UP_S_MAX: Final = 30.0
-_IDLE_S: Final = 1.0
+_IDLE_S: Final = 0.5
+_SETTLE_SAMPLES_MAX: Final = 40
+_BUSY_SHARE: Final = 0.15
+"""A server that uses this much of a core above its idle level is working in the background."""
 _WAIT_S: Final = 1_800.0
 _POLL_S: Final = 1.0
 """Longer than the interval at which a server updates its backlog metric."""
@@ -254,20 +258,28 @@ def _cost(database: Kotoba, run: _Run, turns: range, idle: Array) -> tuple[Cost,
     return Cost(cpu_ms, busiest, fragments, gathered, written / len(turns), misses), answers
 
 
+def _settle(idle: dict[Kotoba, Array]) -> None:
+    """Wait for the end of background work, such as the decoding of a column.
+
+    ``idle`` keeps the lowest CPU use of each server, so that such work is never subtracted.
+    """
+    for database, lowest in idle.items():
+        for _ in range(_SETTLE_SAMPLES_MAX):
+            sample = np.array(core_percent(database.cluster, _IDLE_S)) / 100
+            idle[database] = np.minimum(idle[database], sample)
+            if (sample - lowest).max() < _BUSY_SHARE:
+                break
+
+
 def _rounds(
     idle: dict[Kotoba, Array], run: _Run, rounds: int, statement: Statement | None
 ) -> list[tuple[Cost, Cost]]:
-    """Return each database's cold round and median round. The databases take turns.
+    """Return the cold round and the median round of each database in ``idle``. They take turns.
 
     The cold round follows one run, which derives adjacency and indexes. Further rounds warm up
     until nothing is gathered. With ``statement``, all databases must give the same answers.
-
-    ``idle`` has the databases, and the lowest idle CPU use seen so far. Any one sample may include
-    background work, and would flatter the statement.
     """
     numbers, databases = count(), list(idle)
-    for it in databases:
-        idle[it] = np.minimum(idle[it], np.array(core_percent(it.cluster, _IDLE_S)) / 100)
 
     def one_round(runs: int = _RUNS) -> list[Cost]:
         first = _RUNS * (number := next(numbers))
@@ -279,9 +291,13 @@ def _rounds(
         return [results[it][0] for it in databases]
 
     one_round(runs=1)
-    cold, deadline = one_round(), time.monotonic() + _WARM_UP_S_MAX
-    while any(it.gathered_bytes for it in one_round()) and time.monotonic() < deadline:
-        pass
+    _settle(idle)
+    cold, began = one_round(), time.monotonic()
+    while True:
+        has_gathered = any(it.gathered_bytes for it in one_round())
+        if time.monotonic() - began > (_WARM_UP_S_MAX if has_gathered else _WARM_UP_S_MIN):
+            break
+    _settle(idle)
     timed = zip(*(one_round() for _ in range(rounds)), strict=True)
     medians = (Cost(*map(median, zip(*costs, strict=True))) for costs in timed)
     return list(zip(cold, medians, strict=True))
