@@ -11,10 +11,14 @@ from tests.prerequisites import missing
 @pytest.mark.slow
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_the_clusters_shard_without_being_forced_and_answer_like_one_server(tmp_path):
+def test_the_clusters_shard_without_being_forced_and_answer_like_one_server(tmp_path, monkeypatch):
     if not PROC.is_dir():
         missing("linux")
-    results = measure(tmp_path, 0.02, 1)
+    monkeypatch.setattr("benchmarks.sharding._WARM_UP_S_MIN", 0)
+    monkeypatch.setattr("benchmarks.sharding._WARM_UP_S_MAX", 0)
+    monkeypatch.setattr("benchmarks.sharding._SETTLE_SAMPLES_MAX", 1)
+    monkeypatch.setattr("benchmarks.sharding._IDLE_S", 0.1)
+    results = measure(tmp_path, 0.05, 1)
     whole, six, nine = results.footprints.values()
     assert 0 < nine.properties < six.properties < 0.75 * whole.properties
     assert len(set(results.equal_scores.values())) == 1
