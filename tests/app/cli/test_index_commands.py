@@ -46,6 +46,15 @@ def test_the_index_list_shows_build_progress(capsys: pytest.CaptureFixture[str])
 
 
 @respx.mock
+def test_a_search_index_that_does_not_fit_is_listed_as_failed(capsys) -> None:
+    failed = index("building") | {"kind": "vector", "violation": "the index does not fit"}
+    respx.get(f"{URL}/v1/indexes").respond(json={"indexes": [failed]})
+    assert kotoba("list") == 0
+    _, row, reason = capsys.readouterr().out.splitlines()
+    assert (row.split(), reason) == (["Person", "name", "vector", "failed"], failed["violation"])
+
+
+@respx.mock
 def test_an_empty_index_list_prints_a_message(capsys: pytest.CaptureFixture[str]) -> None:
     respx.get(f"{URL}/v1/indexes").respond(json={"indexes": []})
     assert kotoba("list") == 0

@@ -35,14 +35,8 @@ def show(url: str, *, as_json: bool) -> None:
     for index in answer["indexes"]:
         done = f"{index['partitions_done']} of {index['partition_count']}"
         kind = _kind(index).removeprefix("range") or ("unique" if index["unique"] else "")
-        table.add_row(
-            index["label"],
-            ", ".join(index["properties"]),
-            kind,
-            index["state"],
-            done,
-            _percent(index),
-        )
+        progress = ("failed",) if _has_failed(index) else (index["state"], done, _percent(index))
+        table.add_row(index["label"], ", ".join(index["properties"]), kind, *progress)
     console().print(table)
     for index in answer["indexes"]:
         for one, other in index["twins"]:
@@ -55,6 +49,11 @@ def show(url: str, *, as_json: bool) -> None:
 def _kind(index: dict[str, Any]) -> str:
     """An older server has only range indexes, and reports no kind."""
     return str(index.get("kind", "range"))
+
+
+def _has_failed(index: dict[str, Any]) -> bool:
+    """The API reports a search index that does not fit as building, with a violation."""
+    return _kind(index) in ("vector", "fulltext") and bool(index.get("violation"))
 
 
 def _percent(index: dict[str, Any]) -> str:
