@@ -18,7 +18,9 @@ def search_index_too_large(facts: Facts) -> Iterator[Issue]:
             code="search_index_too_large",
             severity="warning",
             summary=f"a vector or full-text index does not fit the memory of {listed(names)}: "
-            "searches in it fail there, and SHOW INDEXES names it",
+            "SHOW INDEXES there names it. If it is sharded, other replicas answer with less "
+            "redundancy, and searches fail once a partition has none left; otherwise they fail "
+            "there",
             action="Raise --search-index-bytes-max or the memory, add servers, or drop an index",
             command="kotoba-cluster --search-index-bytes-max=BYTES",
             nodes=names,
