@@ -122,8 +122,16 @@ class SearchIndexes:
 
     def _drop_outdated(self) -> None:
         for index in self.local.values():
-            if index.is_outdated:
-                index.discard()
+            index.drop_outdated()
+
+    def _resume_failed(self) -> None:
+        """Retry an index that has gained room, unless a running build may need that room."""
+        indexes = self.local.values()
+        if all(index.current or index.is_paused or index.is_evicted for index in indexes):
+            for index in indexes:
+                if index.is_paused and index.has_gained_room:
+                    index.resume()
+                    return
 
     def _demand_sharding(self, has_overflowed: bool) -> None:
         self.sharding.weigh("search", inf, 0)
@@ -204,6 +212,7 @@ class SearchIndexes:
                     await self.workers.background(partial(saved.keep_only, kept))
             if not self._memory.has_room(for_historic=True):
                 self._drop_historic()
+            self._resume_failed()
             self._weigh()
             self._report()
             await asyncio.sleep(LOOK_EVERY_S * self._slowdown())

@@ -21,7 +21,7 @@ from cluster_core.common.memory import SMALL_BYTES
 from cluster_core.common.metrics import SearchMetrics
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_chunks
-from cluster_core.common.types import Partition
+from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState
 from cluster_core.coordinator.search.feed import VersionFeed
 from cluster_core.coordinator.search.memory import SearchMemory
@@ -47,6 +47,8 @@ log = logging.getLogger("kotoba.search")
 
 TOO_LARGE_PAUSE: Final = 100
 """After a build that did not fit, the pause is a second plus this many times its duration."""
+RESUME_GROWTH: Final = 1.05
+"""That pause ends once the other indexes leave this many times the room that was too small."""
 REPLACE_AFTER_S: Final = 2.0
 """Outdated content is replaced after this time plus that of its build, as more moves may follow."""
 _CHANGES_PER_TURN: Final = 1_000
@@ -82,6 +84,8 @@ class Content:
     is_historic: bool = False
     held: frozenset[Partition] | None = None
     """The partitions whose rows it has, or None if the database was not sharded at its build."""
+    is_abandoned: bool = False
+    """It was outdated before it was finished, and gave up its room. Its build or load must end."""
 
     @property
     def size_bytes(self) -> int:
@@ -89,7 +93,7 @@ class Content:
 
 
 class _Stale(Exception):
-    """The content must be rebuilt: its history has changed or is collected, or it is too large."""
+    """The content must be rebuilt: its history has changed or is collected, or it has no room."""
 
 
 class LocalIndex:
@@ -120,15 +124,30 @@ class LocalIndex:
         self._may_load = True
         self._build_s = 0.0
         self._paused_until = 0.0
+        self._failed_room_bytes = 0
+        """The room that the index had at its latest overflow."""
+        self._historic_failure: tuple[Timestamp, TooLarge] | None = None
+        """Kept for the next search of that snapshot: a peer's request may end before the build."""
 
     def size_bytes(self, with_historic: bool) -> int:
-        contents = filter(None, (self.current, self.historic, *self._unfinished))
+        unfinished = (it for it in self._unfinished if not it.is_abandoned)
+        contents = filter(None, (self.current, self.historic, *unfinished))
         return sum(it.size_bytes for it in contents if with_historic or not it.is_historic)
+
+    @property
+    def _room_bytes(self) -> int:
+        """The memory that the other indexes leave to this one."""
+        return max(self._resources.memory.free_bytes + self.size_bytes(False), 0)
 
     @property
     def is_paused(self) -> bool:
         is_early = asyncio.get_running_loop().time() < self._paused_until
         return is_early and self._held == self._resources.held()
+
+    @property
+    def has_gained_room(self) -> bool:
+        """True if the other indexes leave more memory than at its latest overflow."""
+        return self._room_bytes > RESUME_GROWTH * self._failed_room_bytes
 
     @property
     def is_sharded(self) -> bool:
@@ -140,11 +159,18 @@ class LocalIndex:
         """True if the content has other partitions than it should."""
         return self.current is not None and self.current.held != self._resources.held()
 
-    def too_large(self) -> TooLarge:
-        detail = (
-            f"the index `{name_of(self.definition)}` does not fit the memory for search indexes"
+    def too_large(self, *, is_historic: bool = False) -> TooLarge:
+        """Return the error. The full size is unknown, because a build stops at the limit."""
+        memory = self._resources.memory
+        if is_historic:
+            room_bytes = max(memory.free_bytes, 0)
+        else:
+            room_bytes = self._failed_room_bytes if self.is_paused else self._room_bytes
+        return memory.too_large(
+            f"the index `{name_of(self.definition)}` does not fit the memory for search indexes: "
+            f"{'for an old snapshot, ' if is_historic else ''}it needs more than the "
+            f"{room_bytes:,} bytes that other indexes leave of {memory.limit_bytes:,}"
         )
-        return self._resources.memory.too_large(detail)
 
     def closed(self) -> Unavailable:
         return Unavailable(f"the index `{name_of(self.definition)}` was closed during a search")
@@ -165,6 +191,14 @@ class LocalIndex:
 
     def discard(self) -> None:
         self.current = self.historic = None
+
+    def drop_outdated(self) -> None:
+        """Free the content that has other partitions than it should, finished or not."""
+        if self.is_outdated:
+            self.discard()
+        for content in self._unfinished:
+            if not content.is_historic and content.held != self._resources.held():
+                content.is_abandoned = True
 
     def evict(self) -> None:
         """Free valid content. Its saved copy is valid too, and may be loaded again."""
@@ -195,6 +229,9 @@ class LocalIndex:
                 return content
             elif (historic := self._historic_at(point, content.held)) is not None:
                 return historic
+            elif (failure := self._historic_failure) and failure[0] == point.timestamp:
+                self._historic_failure = None
+                raise failure[1]
             else:
                 if is_idle := self._historic_task is None or self._historic_task.done():
                     self._historic_task = self._start(self._build_historic(point, content.held))
@@ -265,6 +302,8 @@ class LocalIndex:
             if (content := await self._loaded(point)) is None:
                 self._held = self._resources.held()
                 content = await self._built(point, self._held)
+            if content.is_abandoned:
+                raise _Stale
             self.current, self._held = content, content.held
             self.is_too_large = False
         finally:
@@ -278,7 +317,7 @@ class LocalIndex:
             return
         if not self.is_too_large:
             log.warning("%s", self.too_large().detail)
-        self.is_too_large = True
+        self.is_too_large, self._failed_room_bytes = True, self._room_bytes
         self._paused_until = asyncio.get_running_loop().time() + 1 + TOO_LARGE_PAUSE * self._build_s
 
     def resume(self) -> None:
@@ -295,8 +334,11 @@ class LocalIndex:
         return memory.has_room(more_bytes)
 
     def _require_room(self, content: Content, more_bytes: int = 0) -> None:
-        if not self.find_room(content, more_bytes):
-            raise self.too_large()
+        fits = not content.is_abandoned and self.find_room(content, more_bytes)
+        if content.is_abandoned:  # possibly by that call
+            raise _Stale
+        if not fits:
+            raise self.too_large(is_historic=content.is_historic)
 
     # Advancing.
 
@@ -388,7 +430,10 @@ class LocalIndex:
 
     async def _build_historic(self, point: ReadPoint, held: frozenset[Partition] | None) -> None:
         self.historic = None
-        self.historic = await self._built(point, held, is_historic=True)
+        try:
+            self.historic = await self._built(point, held, is_historic=True)
+        except TooLarge as error:
+            self._historic_failure = point.timestamp, error.with_traceback(None)
         self.historic_used_at = asyncio.get_running_loop().time()
 
     async def _loaded(self, point: ReadPoint) -> Content | None:

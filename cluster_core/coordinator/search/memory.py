@@ -56,8 +56,7 @@ class SearchMemory:
 
     def has_room(self, more_bytes: int = 0, *, for_historic: bool = False) -> bool:
         """The indexes of old snapshots only get the memory that the current ones leave."""
-        limit = min(self._bytes_max, self._budget.capacity_bytes)
-        wanted = self._used_bytes(for_historic) + more_bytes
+        limit, wanted = self.limit_bytes, self._used_bytes(for_historic) + more_bytes
         while wanted + self._bytes_of_peers(for_historic) > limit:
             if for_historic or wanted > limit or not (idle := self.evictable()):
                 return False
@@ -70,9 +69,18 @@ class SearchMemory:
         return True
 
     @property
+    def limit_bytes(self) -> int:
+        return min(self._bytes_max, self._budget.capacity_bytes)
+
+    @property
     def share_bytes(self) -> int:
         """The limit, less the current indexes of the other databases."""
-        return min(self._bytes_max, self._budget.capacity_bytes) - self._bytes_of_peers(False)
+        return self.limit_bytes - self._bytes_of_peers(False)
+
+    @property
+    def free_bytes(self) -> int:
+        """The limit, less all current indexes. It is negative during an overflow."""
+        return self.share_bytes - self._used_bytes(False)
 
     def _bytes_of_peers(self, with_historic: bool) -> int:
         used = self._budget.used_bytes

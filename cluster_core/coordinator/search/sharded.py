@@ -9,6 +9,7 @@ here: holders only hide the stored rows that those replace.
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any, Final, cast
@@ -19,7 +20,7 @@ from cluster_core.columns.arrays import EMPTY
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.memory import Reservation
-from cluster_core.common.types import ID_BYTES, NodeId, Partition
+from cluster_core.common.types import ID_BYTES, NodeId, Partition, group_of, name_of
 from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.search.local_index import LocalIndex
 from cluster_core.coordinator.search.local_searcher import EXTRA_US, LocalSearcher
@@ -119,7 +120,7 @@ class ShardedSearcher:
         """Return answers that cover each partition once. Waits for builds until the deadline."""
         partitions, deadline = self._router.partitions, self._deadline()
         answers, missing = list[SearchAnswer](), set(partitions)
-        too_large = set[tuple[NodeId, Partition]]()
+        too_large = defaultdict[Partition, set[NodeId]](set)
 
         async def ask(server: NodeId, assigned: list[Partition]) -> None:
             # Once the index is dropped, no holder will ever have it.
@@ -129,10 +130,7 @@ class ShardedSearcher:
                 request = self._request(wanted, limit, totals, deadline)
                 answer = await self._router.rpc.call(server, SEARCH, request, deadline)
             except TooLarge as error:
-                if (server, wanted[0]) in too_large:  # the other replicas have failed too
-                    raise
-                too_large.add((server, wanted[0]))
-                raise Unavailable(error.detail) from None
+                raise self._refusal(error, server, wanted, too_large) from None
             self._keep(_HIT_BYTES * len(answer.scores))
             self._traffic.count(server, len(answer.scores), answer.size_bytes)
             answers.append(answer)
@@ -140,12 +138,39 @@ class ShardedSearcher:
             if not missing.isdisjoint(wanted):
                 raise Unavailable(f"{server} has not yet indexed a replica that has moved to it")
 
-        await self._searches.sharding.scatter(
-            partitions, ask, deadline=deadline, suspects=self._suspects
-        )
+        try:
+            await self._searches.sharding.scatter(
+                partitions, ask, deadline=deadline, suspects=self._suspects
+            )
+        except Unavailable as error:
+            if not (servers := {server for it in missing for server in too_large[it]}):
+                raise
+            detail = f"{error.detail}; the index does not fit on {_names(servers)}"
+            raise Unavailable(detail) from None
         if missing:
             raise self._index.closed()
         return answers
+
+    def _refusal(
+        self,
+        error: TooLarge,
+        server: NodeId,
+        wanted: list[Partition],
+        too_large: defaultdict[Partition, set[NodeId]],
+    ) -> TooLarge | Unavailable:
+        """Note a holder's refusal. It is final only if no replica of some partition can help."""
+        detail, is_shortage = f"on {name_of(server)}, {error.detail}", "name" in error.extra
+        for partition in wanted:
+            servers, group = too_large[partition], group_of(partition)
+            # The limit on hits has no name. A replica that is down would exceed it too.
+            if not is_shortage and server in servers:
+                return error
+            servers.add(server)
+            if is_shortage and servers.issuperset(self._router.nodes_of(group)):
+                title = self._router.partitions.title_of(group)
+                detail = f"no replica of {title} has room ({_names(servers)}): {detail}"
+                return TooLarge(detail, **error.extra)
+        return Unavailable(detail)
 
     def _request(
         self, wanted: list[Partition], limit: int, totals: list[int], deadline: float
@@ -165,6 +190,10 @@ class ShardedSearcher:
             totals,
             left_ms(deadline),
         )
+
+
+def _names(servers: Collection[NodeId]) -> str:
+    return ", ".join(sorted(map(name_of, servers)))
 
 
 async def serve(

@@ -392,6 +392,96 @@ def test_a_search_fails_if_no_replica_has_room_for_its_share():
     play_searched(scenario, 0, nodes=6, config=limited(20_000))
 
 
+def searches_of(node):
+    return node.cluster.node.default.searches
+
+
+def test_a_search_may_be_retried_while_the_only_replica_with_room_is_down(forced):
+    async def scenario(world):
+        await filled(world, names=["words"])
+        *full, last = (it for it in world.nodes if 0 in own_partitions(it))
+        node = next(it for it in world.nodes if it not in (*full, last))
+        expected = await hits(node)
+        for server in full:
+            searches_of(server)._memory._bytes_max = 1
+            searches_of(server)._evict()
+        assert await hits(node) == expected
+        await last.crash()
+        await asyncio.sleep(AT_HOME_S)
+        names = ", ".join(it.name for it in full)
+        with pytest.raises(Unavailable, match=f"has answered.*does not fit on {names}"):
+            await hits(node, how={"timeout_ms": 2_000})
+        search = asyncio.create_task(hits(node, how={"timeout_ms": 30_000}))
+        await restart(world, last)
+        assert await search == expected
+
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
+def test_an_outdated_build_gives_way_to_the_shard_of_another_index(monkeypatch):
+    async def stalling(self, content, changes):
+        await apply(self, content, changes)
+        if content.held is None and content.rows.count == 120:
+            stalled.append(content)
+            await proceed.wait()
+
+    async def scenario(world):
+        await filled(world, 120, 1_000, [])
+        await cypher(world.nodes[0], INDEXES["near"])
+        await world.until(lambda: len(stalled) == 6, 10, "whole indexes are almost built")
+        monkeypatch.setattr(sharding, "FORCED", True)
+        await cypher(world.nodes[0], INDEXES["words"])
+        await asyncio.sleep(SAVED_S)
+        assert all(contents(node)[1] is not None for node in world.nodes)
+        proceed.set()
+        await asyncio.sleep(SAVED_S)
+        assert all(map(follows_its_replicas, world.nodes))
+
+    apply, stalled, proceed = LocalIndex._apply, [], asyncio.Event()
+    monkeypatch.setattr(LocalIndex, "_apply", stalling)
+    play_searched(scenario, 0, nodes=6, config=limited(520_000))
+
+
+def test_a_failed_index_is_built_as_soon_as_another_has_shrunk(monkeypatch):
+    async def scenario(world):
+        await filled(world, 20, 1_000, [])
+        node = world.nodes[0]
+        await cypher(node, "CREATE (:Note {text: $text})", parameters={"text": "word " * 20_000})
+        await cypher(node, "CREATE FULLTEXT INDEX notes FOR (n:Note) ON EACH [n.text]")
+        await cypher(node, INDEXES["near"])
+        await asyncio.sleep(SAVED_S)
+        with pytest.raises(TooLarge, match=r"more than the [\d,]+ bytes .* of 200,000"):
+            await hits(node, NEAR, k=1, v=[1] * 1_000)
+        await cypher(node, "MATCH (n:Note) DELETE n")
+        await asyncio.sleep(2 * SAVED_S)
+        assert None not in contents(node)
+
+    monkeypatch.setattr(local_index, "TOO_LARGE_PAUSE", 1e12)
+    monkeypatch.setattr(text_structure, "MIN_BACKLOG", 1)
+    play_searched(scenario, 0, config=limited(200_000))
+
+
+def test_a_slow_index_of_an_old_snapshot_that_does_not_fit_ends_the_search(forced, monkeypatch):
+    async def slow(self, point, held, *, is_historic=False):
+        if not is_historic:
+            return await built(self, point, held)
+        await asyncio.sleep(sharding.CATCH_UP_S + 0.5)  # outlasts the request that started it
+        raise self.too_large(is_historic=True)
+
+    async def scenario(world):
+        await filled(world, names=["words"])
+        node = world.nodes[0]
+        old = (await cypher(node, "MATCH (d:Doc) SET d.text = 'old'")).timestamp
+        await cypher(node, "MATCH (d:Doc) SET d.text = 'new'")
+        await asyncio.sleep(2 * SAVED_S)
+        with pytest.raises(TooLarge, match=r"no replica of .* old snapshot"):
+            await hits(node, how={"as_of": old, "timeout_ms": 30_000})
+
+    built = LocalIndex._built
+    monkeypatch.setattr(LocalIndex, "_built", slow)
+    play_searched(scenario, 0, nodes=4, config=CONFIG)
+
+
 def test_a_whole_index_answers_for_the_partitions_of_a_server_that_is_sharded(monkeypatch):
     async def scenario(world):
         await filled(world, names=["words"])
