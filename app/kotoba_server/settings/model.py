@@ -150,8 +150,8 @@ class _ProcessSettings(BaseSettings):
     """Memory of each server for the column cache, which speeds up Cypher reads. What does not
     fit is read from its files. 0 turns it off. Default: a quarter of --memory-bytes-max."""
     search_index_bytes_max: int | None = setting_field(None, Subject.MEMORY, ge=0)
-    """Memory of each server for all vector and full-text indexes. Searches in an index that does
-    not fit fail. Default: as for --column-cache-bytes-max."""
+    """Memory of each server for all vector and full-text indexes. An index that does not fit,
+    even when sharded, fails. Default: as for --column-cache-bytes-max."""
     primary_addresses: TextList = setting_field((), Subject.STANDBY)
     """Comma-separated URLs of the servers of the other cluster: the primary of this one, now or
     after a switchover. No other URL is ever contacted."""
