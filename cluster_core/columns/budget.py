@@ -147,6 +147,10 @@ class CacheBudget:
         self._metrics.is_too_large, self._metrics.lacks_disk = True, of_disk
         self.pool.shortage_ends = asyncio.get_running_loop().time() + SHORTAGE_S
 
+    def clear_shortage(self) -> None:
+        """Start counting afresh. A shortage that persists, in any database, is reported again."""
+        self._metrics.is_too_large, self._repeated_bytes = False, 0
+
     def expire_shortage(self) -> None:
         if asyncio.get_running_loop().time() >= self.pool.shortage_ends:
             self._metrics.is_too_large = False

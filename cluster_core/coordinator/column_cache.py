@@ -157,9 +157,11 @@ class ColumnCache:
         disk_reserve_bytes: int,
         pool: CachePool,
         sharding: Sharding,
+        database: str,
     ) -> None:
         self.sharding: Final = sharding
         self.gathers: Final = GatherServer(source, self._for_gather, metrics)
+        self._database = database
         self._source = source
         self._queries = queries
         self._router = router
@@ -188,6 +190,8 @@ class ColumnCache:
         self._is_closed = False
         self._wanted: tuple[frozenset[Partition] | None, float] = None, 0.0
         """The partitions that the cache should hold, and since when."""
+        self._held: frozenset[Partition] | None = None
+        """The partitions of the last generation, even if that has been closed."""
         self._measured_bytes = 0.0
         self._skew = 1.0
         """The factor by which extrapolation underestimates the whole base."""
@@ -589,6 +593,7 @@ class ColumnCache:
             self._files.adopt_draft()
             self._budget.build_bytes = 0
             self._replace(current)
+            self._note_resharding(current.generation)
             self._weigh(
                 current.generation.whole_bytes, is_estimate=current.generation.held is not None
             )
@@ -611,6 +616,22 @@ class ColumnCache:
                 await self._files.abandon_draft()
             finally:
                 self._building = None
+
+    def _note_resharding(self, generation: Generation) -> None:
+        """Log a change of the held partitions, and end a shortage that the former ones caused."""
+        if (held := generation.held) == self._held:
+            return
+        self._held, count = held, self._router.partitions.count
+        self._budget.clear_shortage()
+        log.info(
+            "the column cache of database %s is %s: "
+            "it has the properties of %d of %d partitions (%.1f MiB)",
+            self._database,
+            "whole again" if held is None else "sharded",
+            count if held is None else len(held),
+            count,
+            generation.property_bytes / (1 << 20),
+        )
 
     async def _next(self, point: ReadPoint) -> _Current:
         if (current := self._current) is None:

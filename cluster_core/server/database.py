@@ -373,6 +373,7 @@ class Database:
                 self.engine.reserve_bytes,
                 self._server.budgets.column_caches,
                 self.sharding,
+                self.name,
             ),
             self._server.activity,
             CsvFiles(self.config.imports, self._server.http_get, export_subfolder),

@@ -37,7 +37,8 @@ def column_cache_too_small(facts: Facts) -> Iterator[Issue]:
             summary=f"the column cache of {listed(names)} lacks memory: statements read its files "
             "again and again there, or the store, which is slower",
             action="Restart with a larger --column-cache-bytes-max or more memory; 0 turns the "
-            "cache off. More servers than replicas also make room, for all but the topology",
+            "cache off. If the graph exceeds that limit, each server added beyond the replication "
+            "factor also makes room for properties, but every server keeps the whole topology",
             command="kotoba-cluster --column-cache-bytes-max=BYTES",
             nodes=names,
         )

@@ -240,8 +240,9 @@ def test_a_gather_asks_other_replicas_and_then_leaves_the_statement_to_the_store
 
 @pytest.mark.full
 def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_replicas(
-    monkeypatch,
+    monkeypatch, caplog
 ):
+    caplog.set_level("INFO", "kotoba.columns")
     monkeypatch.setattr(store, "OFFERED_BYTES_MIN", 1 << 30)
 
     async def scenario(world):
@@ -250,6 +251,8 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
         expected = await answers(node)
         assert (cache_of(node).latest.held, metrics_of(node).sharded) == (None, 0)
         whole_bytes = metrics_of(node).property_bytes
+        assert "is sharded" not in caplog.text
+        assert "is whole" not in caplog.text
 
         for _ in range(3):
             world.add(peers=world.nodes[:3]).start()
@@ -262,14 +265,34 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
         assert await answers(node) == await answers(world.nodes[-1]) == expected
         assert (metrics_of(world.nodes[-1]).builds, metrics_of(world.nodes[-1]).sharded) == (1, 1)
         assert metrics_of(node).property_bytes < whole_bytes
+        share = f"{len(own_partitions(node))} of 6 partitions"
+        assert f"is sharded: it has the properties of {share}" in caplog.text
 
         await run(node, "MATCH (x) WHERE x.n > 1 DETACH DELETE x")
         assert await run(node, "MATCH (b:B) RETURN sum(b.n)") == [[1]]
         await asyncio.sleep(2 * column_cache.RESHARD_S)  # simulated time
         assert await run(node, "MATCH (b:B) RETURN sum(b.n)") == [[1]]
         assert (cache_of(node).latest.held, metrics_of(node).sharded) == (None, 0)
+        assert "is whole again: it has the properties of 6 of 6 partitions" in caplog.text
 
     play_cached(scenario, 0, nodes=3, config=config_with(16_000))
+
+
+def test_a_shortage_ends_when_a_generation_for_other_partitions_takes_over(monkeypatch):
+    monkeypatch.setattr(column_cache, "RESHARD_S", 0)
+
+    async def scenario(world):
+        await populate(world, 3)
+        cache, metrics = cache_of(world.nodes[0]), metrics_of(world.nodes[0])
+        assert await run(world.nodes[0], "MATCH (b:B) RETURN sum(b.n)") == [[3]]
+        cache._budget.report_shortage()
+        await cache.build(cache._current.point)  # a compaction keeps the partitions
+        assert (metrics.builds, metrics.is_too_large) == (2, True)
+        monkeypatch.setattr(sharding, "FORCED", True)
+        await world.until(lambda: metrics.sharded, 20, "it is sharded")
+        assert not metrics.is_too_large
+
+    play_cached(scenario, 0, nodes=3, config=config_with(1 << 24))
 
 
 @pytest.mark.full
