@@ -57,7 +57,15 @@ def encoded_steps(
 ) -> bytes:
     """Encode the profile of a piece for its coordinator."""
     steps = _tree(pipeline, profile, DEPTH_MAX // 2) + _fetched("Gather", gathered)
-    return msgspec.msgpack.encode(steps)
+    return msgspec.msgpack.encode(_without_estimates(steps))
+
+
+def _without_estimates(steps: Sequence[PlanStep]) -> list[PlanStep]:
+    """Remove the estimates, which are for the whole graph and not for one piece."""
+    return [
+        replace(step, estimated_rows=None, children=_without_estimates(step.children))
+        for step in steps
+    ]
 
 
 def _fetched(name: str, traffic: Traffic | None) -> list[PlanStep]:
@@ -94,7 +102,7 @@ def _tree(
         if operator.stage is Scatter and profile is not None:
             step = _with_pieces(step, profile.get(operator.inner[0][0], ResourceUsage()))
         elif operator.stage is Scatter:
-            step = replace(step, details=f"{step.details} on {', '.join(servers)}")
+            step = replace(step, details=f"{step.details}, on {', '.join(servers)}")
         below = [step]
     return below
 
@@ -107,7 +115,7 @@ def _with_pieces(fragment: PlanStep, first: ResourceUsage) -> PlanStep:
     has_run_here = first.seconds or first.rows or not shown
     return replace(
         fragment,
-        details=f"{fragment.details} on {servers}: {size_bytes} bytes",
+        details=f"{fragment.details}, on {servers}: {size_bytes} bytes",
         scanned=(fragment.scanned or 0) - sum(it.answer.scanned for it in shown),
         children=[*map(_step_of, shown), *(fragment.children if has_run_here else ())],
     )

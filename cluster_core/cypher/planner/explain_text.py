@@ -19,8 +19,12 @@ class ExplainFormatter:
     def __init__(self, text: str, names: Sequence[str]) -> None:
         self._text = text
         self._names = names
+        self.computed: dict[int, Expression] = {}
+        """Slots without a name that are shown as the expression whose value they hold."""
 
     def name(self, slot: int) -> str:
+        if slot in self.computed:
+            return self.of(self.computed[slot])
         return (self._names[slot] if slot < len(self._names) else "") or f"_{slot}"
 
     def named(self, slots: Iterable[int]) -> list[str]:

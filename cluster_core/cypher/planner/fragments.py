@@ -19,7 +19,7 @@ The split depends only on the text, so every server arrives at the same one.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import (
@@ -57,6 +57,8 @@ class Split:
     """The coordinator's clauses, up to the statement's first write."""
     width: int
     """The number of slots, with those that the split has added."""
+    computed: dict[int, Expression]
+    """The expressions whose values the added slots hold, for ``EXPLAIN``."""
 
 
 def split_of(query: Query, info: StatementInfo) -> Split | None:
@@ -83,7 +85,8 @@ def split_of(query: Query, info: StatementInfo) -> Split | None:
     partial, merge = splitter.grouped(cut) if cut.aggregates else splitter.windowed(cut)
     outputs = dict.fromkeys(slot for slot, _ in (*partial[-1].values, *partial[-1].aggregates))
     rest = [merge, *clauses[end + 1 :]]
-    return Split([*prefix, *partial], _scannable(first.graph), list(outputs), rest, splitter.width)
+    fragment, candidates = [*prefix, *partial], _scannable(first.graph)
+    return Split(fragment, candidates, list(outputs), rest, splitter.width, splitter.computed)
 
 
 def _end_of_fragment(clauses: list[Clause]) -> int | None:
@@ -124,6 +127,7 @@ class _Splitter:
     """Splits a projection into partial ones and the merging one, which keeps its slots."""
 
     width: int
+    computed: dict[int, Expression] = field(default_factory=dict)
 
     def _slot(self) -> int:
         self.width += 1
@@ -133,7 +137,11 @@ class _Splitter:
         """Add ``value`` to the ``values`` of a piece, and return the expression that reads it."""
         slot = next((slot for slot, known in values if known == value), None)
         if slot is None:
-            values.append((slot := value.index if isinstance(value, Slot) else self._slot(), value))
+            if isinstance(value, Slot):
+                slot = value.index
+            else:
+                self.computed[slot := self._slot()] = value
+            values.append((slot, value))
         return Slot(slot, start=value.start)
 
     def grouped(self, projection: Projection) -> tuple[list[Projection], Projection]:

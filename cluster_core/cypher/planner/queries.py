@@ -139,6 +139,7 @@ def _builder(
 def _fragment(split: Split, anchor: int, builder: PlanBuilder) -> None:
     statement = builder.statement
     statement.anchor, statement.width = anchor, split.width
+    statement.formatter.computed = split.computed
     _in_turn(split.fragment, demands_on(split.fragment, Demand(), statement.dependencies), builder)
     statement.anchor = None
 
@@ -148,7 +149,7 @@ def _scatter(
 ) -> bool:
     """Add the operator that runs the fragment. Return False if that reads only the topology."""
     _fragment(split, anchor, inner := builder.branch())
-    builder.rows, details = inner.rows, f"by {builder.statement.formatter.name(anchor)}"
+    builder.rows, details = inner.rows, f"anchor {builder.statement.formatter.name(anchor)}"
     stage = partial(Scatter, text, list(info.parameters), anchor, split.outputs, inner.operators)
     builder.add("Fragment", details, stage, binds=split.outputs)
     return bool(builder.statement.properties) or builder.statement.reads_unnamed

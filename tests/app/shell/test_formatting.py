@@ -57,6 +57,19 @@ def test_a_plan_prints_as_a_tree_with_the_first_input_below_its_parent() -> None
     ]
 
 
+def test_every_piece_of_a_fragment_branches_off() -> None:
+    piece = step("Piece", step("Scan"), step("Gather"))
+    assert shown(plan=step("Fragment", piece, piece))[1:8] == [
+        "Fragment      fragment",
+        "├─ Piece      piece",
+        "│  ├─ Gather  gather",
+        "│  Scan       scan",
+        "└─ Piece      piece",
+        "   ├─ Gather  gather",
+        "   Scan       scan",
+    ]
+
+
 def test_a_profile_shows_the_time_of_each_operator() -> None:
     plan = step("Result", step("Scan", rows=5) | {"time_ms": 1234.567}, rows=5) | {"time_ms": None}
     assert [line.split() for line in shown(plan=plan)[:3]] == [

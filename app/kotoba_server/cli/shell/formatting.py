@@ -80,13 +80,15 @@ def _measure(name: str, value: float | str | None) -> str:
 
 def _steps(step: dict[str, Any], own: str, below: str) -> Iterator[tuple[str, dict[str, Any]]]:
     """Lay out the plan with rows flowing upwards: the first input is directly below its operator,
-    and other inputs branch off.
+    and other inputs branch off. The pieces of a fragment are peers, so they all branch off.
     """
     yield own, step
     first, *others = step["children"] or (None,)
     for other in others:
         yield from _steps(other, f"{below}├─ ", f"{below}│  ")
-    if first is not None:
+    if first is not None and first["name"] == "Piece":
+        yield from _steps(first, f"{below}└─ ", f"{below}   ")
+    elif first is not None:
         yield from _steps(first, below, below)
 
 

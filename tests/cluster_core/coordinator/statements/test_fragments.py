@@ -331,10 +331,14 @@ def test_plans_show_servers_rows_and_bytes() -> None:
         assert steps(fragment, "Gather")
         servers = ", ".join(sorted(it.details.split()[3][:-1] for it in pieces))
         size = sum(int(it.details.split()[-2]) for it in pieces)
-        assert fragment.details == f"by p on {servers}: {size} bytes"
+        assert fragment.details == f"anchor p, on {servers}: {size} bytes"
         (explained,) = steps((await run(world, f"EXPLAIN {text}")).plan, "Fragment")
-        assert explained.details == f"by p on {servers}"
+        assert explained.details == f"anchor p, on {servers}"
         assert explained.children[0].name == "Aggregate"
+        assert explained.children[0].estimated_rows is not None
+        assert {it.estimated_rows for it in steps(profile, "NodeScan")} == {None}
+        merge, own = steps((await run(world, f"EXPLAIN {TOP}")).plan, "Top")
+        assert merge.details == own.details == "p.score DESC SKIP 1 LIMIT 3"
 
     on_five_servers(scenario)
 
