@@ -22,23 +22,21 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import aclosing, closing, suppress
 from copy import copy
 from dataclasses import dataclass
 from functools import partial
-from itertools import compress, starmap
+from itertools import starmap
 from typing import Final, NamedTuple
 
-import numpy as np
-
 from cluster_core.columns import compaction
-from cluster_core.columns.arrays import Array
 from cluster_core.columns.budget import CacheBudget
 from cluster_core.columns.builder import Builder
 from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
 from cluster_core.columns.generation import Generation, Version, WantedGather, WantedIndex
 from cluster_core.columns.pool import CachePool
+from cluster_core.columns.resting import rest, resting
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.shard import Shard
 from cluster_core.columns.table import TAIL_ROW_BYTES
@@ -53,10 +51,10 @@ from cluster_core.common.types import NodeId, Partition, Timestamp
 from cluster_core.coordinator.gathers import GatherClient, GatherServer
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
+from cluster_core.coordinator.read.version_arrays import versions_in, visible_in
 from cluster_core.coordinator.read.version_source import (
     ChangeCursor,
     PartitionState,
-    VersionPage,
     VersionSource,
 )
 from cluster_core.coordinator.sharding import Sharding
@@ -66,7 +64,6 @@ from cluster_core.query.cached_scans import CachedGather
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.scatter_gather import together
-from cluster_core.storage import keys
 
 __all__ = ["ColumnCache", "History"]
 
@@ -99,14 +96,6 @@ RESHARD_S: Final = 5.0
 """A generation is rebuilt for other partitions once these have not changed for this long."""
 GATHER_PATIENCE_S: Final = 0.2
 """A peer's gather waits this long for the cache, and is then answered from the store."""
-REST_SHARE: Final = 0.5
-REST_S_MAX: Final = 0.005
-REST_TURNS: Final = 24
-_WORK_PER_REST: Final = 1_000
-_KEY: Final = np.dtype(
-    [("group", f">u{keys.GROUP_BYTES}"), ("table", "u1"), ("id", ">u8"), ("time", ">u8")]
-)
-"""A versioned ENTITY key. An id is unique only together with its group."""
 _CHANGES_PER_TURN: Final = 200
 _TYPES_PER_TURN: Final = 2_000
 
@@ -402,7 +391,7 @@ class ColumnCache:
     async def _advance(self, current: _Current, point: ReadPoint) -> None:
         """Append the versions up to ``point``. Raises _Superseded or a KotobaError."""
         generation, states = current.generation, dict(current.cursor.states)
-        view = GraphView(generation, generation.watermark, (), _resting(), None)
+        view = GraphView(generation, generation.watermark, (), resting(), None)
         with closing(view):
             vertices, edges = await self._changes(current, point, states)
             if vertices or edges:
@@ -437,7 +426,7 @@ class ColumnCache:
             )
             async with aclosing(pages):
                 async for page in pages:
-                    for version in _versions_of(page):
+                    for version in versions_in(page):
                         is_vertex = record_kind(version.record) == VERTEX
                         (vertices if is_vertex else edges).append(version)
                     size += TAIL_ROW_BYTES * len(page.records) + sum(map(len, page.records))
@@ -684,7 +673,7 @@ class ColumnCache:
     async def _builder(self, timestamp: Timestamp, held: frozenset[Partition] | None) -> Builder:
         file, scratch = await self._files.create(timestamp, self._budget)
         shard = Shard(self._router.partitions, held)
-        return Builder(timestamp, file, scratch, self._budget.resize_build, _resting(), shard)
+        return Builder(timestamp, file, scratch, self._budget.resize_build, resting(), shard)
 
     async def _built(self, point: ReadPoint) -> _Current:
         """Read the store. A whole build that outgrows the budget may start again sharded."""
@@ -696,28 +685,28 @@ class ColumnCache:
                 self._source.pages(server, partitions, point, None, cursor.states, held)
             ) as pages:
                 async for page in pages:
-                    await builder.add(*_visible(page, point.timestamp))
+                    await builder.add(*visible_in(page, point.timestamp))
                     if held is None and builder.size_bytes > self._budget.bytes_max:
                         self._weigh(builder.size_bytes, is_estimate=False)
                         if self.sharding.held() is not None:
                             del builder
                             return await self._built(point)
                     if len(page.finished) < len(partitions):
-                        began = await _rest(began)
+                        began = await rest(began)
                         share = (len(cursor.states) + 1) / len(point.applied)
                         self._build_ends = self._build_began + (began - self._build_began) / share
         return _Current(await builder.finish(), cursor, point, owner)
 
     async def _compacted(self, current: _Current) -> _Current:
         old, cursor, point = current.generation, copy(current.cursor), current.point
-        with closing(GraphView(old, old.watermark, (), _resting(), None)) as view:
+        with closing(GraphView(old, old.watermark, (), resting(), None)) as view:
             builder = await self._builder(view.timestamp, old.held)
             await compaction.merge(view, builder)
         new = await builder.finish()
         del builder
         self._budget.resize_build(1)  # it can still be ended for its memory
         self._budget.others.add(new)
-        view_of = partial(GraphView, new, new.floor, spend=_resting(), log=None)
+        view_of = partial(GraphView, new, new.floor, spend=resting(), log=None)
         with suppress(NoRoom):
             await compaction.carry_over(old, new, view_of, lambda: self._current is current)
         return _Current(new, cursor, point, current.owner)
@@ -732,7 +721,7 @@ class ColumnCache:
                     continue
                 names = wanted.also_decoded
                 with closing(
-                    GraphView(generation, generation.watermark, names, _resting(), None)
+                    GraphView(generation, generation.watermark, names, resting(), None)
                 ) as view:
                     if isinstance(wanted, WantedIndex):
                         await view.index(wanted.labels, wanted.key, generation.held)
@@ -743,7 +732,7 @@ class ColumnCache:
     async def _gather_kind(self, wanted: WantedGather) -> None:
         assert self._current is not None
         generation, point = self._current.generation, self._current.point
-        view = GraphView(generation, point.timestamp, (), _resting(), None, self.gatherer(point))
+        view = GraphView(generation, point.timestamp, (), resting(), None, self.gatherer(point))
         with closing(view), suppress(KotobaError):  # statements gather what is still missing
             await view.gather_kind(*wanted)
 
@@ -755,64 +744,6 @@ def _continues(point: ReadPoint, watermark: Timestamp, applied: dict[Partition, 
         and point.applied.keys() == applied.keys()
         and all(point.applied[partition] >= index for partition, index in applied.items())
     )
-
-
-def _columns_of(joined_keys: bytes) -> tuple[Array, Array]:
-    """Return the ids and the timestamps of versions."""
-    found = np.frombuffer(joined_keys, _KEY)
-    return found["id"].astype(np.uint64), (~found["time"]).astype(np.int64)
-
-
-def _visible(page: VersionPage, timestamp: Timestamp) -> tuple[Array, Array, list[bytes]]:
-    """Return the id, timestamp and record of each entity's version at ``timestamp``, if live."""
-    ids, timestamps = _columns_of(joined := b"".join(page.keys))
-    is_visible = timestamps <= timestamp
-    groups = np.frombuffer(joined, _KEY)["group"]
-    is_older = (ids[1:] == ids[:-1]) & (groups[1:] == groups[:-1])  # the newest is first
-    is_visible[1:] &= ~(is_visible[:-1] & is_older)
-    if not all(page.records):
-        is_visible &= np.frombuffer(bytes(map(bool, page.records)), np.bool_)
-    if is_visible.all():
-        return ids, timestamps, page.records
-    return (
-        ids[is_visible],
-        timestamps[is_visible],
-        list(compress(page.records, is_visible.tobytes())),
-    )
-
-
-async def _rest(began: float) -> float:
-    """Let other tasks run for up to a share of the time since ``began``. Return the time then.
-
-    A request needs a dozen turns of the event loop, and would otherwise wait for a page in each.
-    On an idle server the turns take almost no time.
-    """
-    loop = asyncio.get_running_loop()
-    await asyncio.sleep(0)  # the loop's clock advances only between turns
-    until = loop.time() + min(REST_SHARE * (loop.time() - began), REST_S_MAX)
-    for _ in range(REST_TURNS):
-        await asyncio.sleep(0)
-        if loop.time() >= until:
-            break
-    return loop.time()
-
-
-def _resting() -> Callable[[int], Awaitable[None]]:
-    """Return a :data:`Spend` for background work, which rests after about a millisecond of it."""
-    began, done = asyncio.get_running_loop().time(), 0
-
-    async def spend(work: int) -> None:
-        nonlocal began, done
-        if (done := done + work) >= _WORK_PER_REST:
-            began, done = await _rest(began), 0
-
-    return spend
-
-
-def _versions_of(page: VersionPage) -> list[Version]:
-    ids, timestamps = _columns_of(b"".join(page.keys))
-    deletions = map(set(page.deletions).__contains__, range(len(ids)))
-    return list(map(Version, ids.tolist(), timestamps.tolist(), page.records, deletions))
 
 
 async def _apply(change: Callable[[Version], None], versions: list[Version]) -> None:

@@ -19,6 +19,7 @@ from cluster_core.common.ports import DATA
 from cluster_core.common.types import group_of
 from cluster_core.coordinator import column_cache
 from cluster_core.coordinator.read import version_source
+from cluster_core.coordinator.read.version_arrays import visible_in
 from cluster_core.coordinator.read.version_source import VersionSource
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
@@ -206,7 +207,7 @@ def test_a_build_takes_the_visible_version_wherever_pages_split_a_history(page_b
 
         async def visible(cluster):
             pages = cluster.node.default._versions.pages(node.name, [0], point, None, {})
-            found = [column_cache._visible(page, point.timestamp) async for page in pages]
+            found = [visible_in(page, point.timestamp) async for page in pages]
             return [record for _, _, records in found for record in records]
 
         with pytest.MonkeyPatch.context() as patch:
