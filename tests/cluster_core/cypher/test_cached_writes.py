@@ -153,8 +153,8 @@ def fail_after_the_first_scanned_batches(monkeypatch):
     """Make every long scan of the cache meet a damaged extent."""
     scan = GraphView.scan
 
-    def failing(view, table, labels, sizes):
-        for number, found in enumerate(scan(view, table, labels, repeat(600))):
+    def failing(view, table, labels, sizes, partitions):
+        for number, found in enumerate(scan(view, table, labels, repeat(600), partitions)):
             if number == 3:
                 raise CacheFailed("damaged")
             yield found
