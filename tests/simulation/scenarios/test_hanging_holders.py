@@ -13,7 +13,7 @@ from cluster_core.replication.rpc import REPLY, REQUEST
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.forced_sharding import forced_sharding
 from tests.simulation.harness.loop import Process
-from tests.simulation.scenarios.test_sharded_search import CONFIG, filled, matching
+from tests.simulation.schedules.documents import CONFIG, filled, matching
 from tests.simulation.schedules.search import cypher, play_searched
 from tests.simulation.schedules.steps import set_links
 

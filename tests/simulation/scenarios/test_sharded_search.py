@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import random
 from dataclasses import replace
 
 import numpy as np
 import pytest
 
-from cluster_core.common.deadlines import within
 from cluster_core.coordinator import sharding
 from cluster_core.coordinator.search import local_index, sharded
 from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.search.local_index import LocalIndex
 from cluster_core.coordinator.search.local_searcher import LocalSearcher
-from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated, TooLarge, Unavailable
 from cluster_core.search import vector_space
@@ -24,13 +21,12 @@ from cluster_core.search.vector_graph import Graph
 from tests.simulation.clients.search import INDEXES
 from tests.simulation.runs import run
 from tests.simulation.schedules import search as schedules
+from tests.simulation.schedules.documents import CONFIG, filled, matching
 from tests.simulation.schedules.search import SAVED_S, builds, cypher, play_searched, restart
 from tests.simulation.schedules.steps import AT_HOME_S, IDLE, held, named, settle, table_of
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.full]
 
-CONFIG = replace(IDLE, partition_count=6)
-WORDS = [f"w{rank}" for rank in range(30)]
 TEXTS = ["w0", "w1 w7 w20", '"w0 w1"~2', "+w2 -w3 w1*", "w11~1^3 w4", "/w2./", "absent", "*:*"]
 REPLACED_S = local_index.REPLACE_AFTER_S + 2 * SAVED_S
 NEAR = "CALL db.index.vector.queryNodes('near', $k, $v) YIELD node, score RETURN node.x, score"
@@ -47,38 +43,6 @@ OWN_WRITES = (
 @pytest.fixture
 def forced(monkeypatch):
     monkeypatch.setattr(sharding, "FORCED", True)
-
-
-async def filled(world, count=60, dimensions=3, names=INDEXES, *, is_spread=True):
-    """Create documents that cite themselves, and indexes. Return the vectors."""
-    await settle(world, AT_HOME_S)
-    node, rng = world.nodes[0], random.Random(0)
-    await node.ask(
-        lambda it: it.node.rebalancer.change(paused=True, leader_zones=None, deadline=within(5))
-    )
-    vectors = np.random.default_rng(0).normal(size=(count, dimensions))
-    weights = [1 / rank for rank in range(1, len(WORDS) + 1)]
-    rows = [
-        {"x": x, "v": v, "text": " ".join(rng.choices(WORDS, weights, k=rng.randint(1, 30)))}
-        for x, v in enumerate(vectors.tolist())
-    ]
-    create = "UNWIND $rows AS row CREATE (d:Doc) SET d = row"
-    if "quotes" in names:
-        create += " CREATE (d)-[r:CITES]->(d) SET r = row"
-    with pytest.MonkeyPatch.context() as patch:
-        if is_spread:
-            patch.setattr(cid_assignment, "COLOCATED_MAX", 0)
-        await cypher(node, create, parameters={"rows": rows})
-    for name in names:
-        await cypher(node, INDEXES[name])
-    await asyncio.sleep(SAVED_S)
-    return vectors
-
-
-def matching(noun="node", options="{}"):
-    name = "words" if noun == "node" else "quotes"
-    call = f"CALL db.index.fulltext.query{noun.title()}s('{name}', $text, {options})"
-    return f"{call} YIELD {noun}, score RETURN {noun}.x, score"
 
 
 def ranked(rows):
