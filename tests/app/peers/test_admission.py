@@ -198,7 +198,9 @@ class Impostor:
     async def greet(self) -> bytes:
         """The session that it is given."""
         calls = Calls(self.secret, self.client)
-        answer = await calls.post(self.target.address, HELLO, msgspec.msgpack.encode(self.hello))
+        answer = await calls.post(
+            self.target.address, HELLO, msgspec.msgpack.encode(self.hello), timeout=CALL_S
+        )
         return msgspec.msgpack.decode(answer, type=Welcome).session
 
     def stream(self, session: bytes) -> asyncio.Queue[bytes]:
@@ -229,7 +231,7 @@ async def test_a_malformed_hello_is_refused() -> None:
         calls = Calls(ClusterSecret(SECRET), client)
         for body in (b"", b"\x94\x02\xa1\xff\xa1b\xa1b"):  # the second is no UTF-8
             with pytest.raises(InvalidRequest, match="no hello"):
-                await calls.post(a.address, HELLO, body)
+                await calls.post(a.address, HELLO, body, timeout=CALL_S)
 
 
 async def test_frames_of_an_older_stream_are_dropped() -> None:
@@ -308,7 +310,9 @@ async def test_captured_traffic_cannot_be_replayed() -> None:
         await b.transport.listen(b.address, b)
         await c.transport.listen(c.address, c)
         calls = Calls(ClusterSecret(SECRET), tapped)
-        assert await calls.post(b.address, "/internal/v1/call/x", b"please") == b"done"
+        assert (
+            await calls.post(b.address, "/internal/v1/call/x", b"please", timeout=CALL_S) == b"done"
+        )
         path, headers, body = heard[-1]
         assert (path, body) == ("/internal/v1/call/x", b"please")
         assert not any(SECRET in value for value in headers.values())
