@@ -33,8 +33,8 @@ from benchmarks.graph.model import Graph
 from benchmarks.graph.questions import Kind, Questions
 from cluster_core.graph.model.cid import cid_text
 from kotoba_client import Client
-from kotoba_server.cli.bulk_io.ledger import Ledger
 from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.importer.ledger import Ledger
 
 __all__ = ["Asked", "Loaded", "Loading", "Pass", "Plan", "Results", "load", "run"]
 

@@ -1,7 +1,7 @@
 """Column cache: the graph in numpy arrays, with MVCC, for the vectorized Cypher operators.
 
 The cache is derived data. It is not replicated, and can be rebuilt at any time. This package has
-its data structures and files; :mod:`cluster_core.coordinator.column_cache` fills them.
+its data structures and files; :mod:`cluster_core.coordinator.derived.column_cache` fills them.
 
 A *generation* (``generation.py``) is an immutable *base*, the graph at one timestamp, and an
 append-only *tail* of later versions. Each vertex and edge has a dense *number* in it. Numbers hold

@@ -1,4 +1,4 @@
-"""Named graphs: the catalog as a statement sees it (``coordinator/named_graphs.py``).
+"""Named graphs: the catalog as a statement sees it (``coordinator/derived/named_graphs.py``).
 
 The catalog knows nothing of graphs. An entry is an opaque schema, and a list of *parts*: immutable
 byte strings that live in the memory of some servers.

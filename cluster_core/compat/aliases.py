@@ -24,10 +24,10 @@ class Scaled(NamedTuple):
 MODULES: Final[dict[str, str]] = {
     "app": "kotoba_server",
     "app.batch": "app.gateway.batch",
-    "app.bulk": "kotoba_server.cli.bulk_io",
+    "app.bulk": "kotoba_server.importer",
     "app.bulk.api": "app.client.api",
     "app.car": "cluster_core.graph.car",
-    "app.client": "kotoba_server.cli.connection",
+    "app.client": "kotoba_server.connection",
     "app.commands": "kotoba_server.cli.commands",
     "app.commands.json_input": "app.client.json_input",
     "app.demo": "kotoba_server.cli.demo",

@@ -32,12 +32,12 @@ from cluster_core.common.activity import ClientInfo, RunningTransaction, Termina
 from cluster_core.common.deployment import Deployment
 from cluster_core.common.named_graphs import GraphCatalog
 from cluster_core.common.types import Digest, EntityId
-from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.change_log import ChangeLog
 from cluster_core.cypher.fragments import FragmentServers
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
+from cluster_core.files.files import CsvChunk, CsvFormat
 from cluster_core.graph.indexes.definitions import SearchSchema, default_name
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.values import Value

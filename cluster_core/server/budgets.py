@@ -14,7 +14,7 @@ from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.search.workers import Workers
 
 if TYPE_CHECKING:
-    from cluster_core.coordinator.search.memory import SearchMemory
+    from cluster_core.coordinator.derived.search.memory import SearchMemory
 
 __all__ = ["Budgets"]
 

@@ -32,15 +32,15 @@ from cluster_core.common.supervision import Supervisor, Work
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed
-from cluster_core.coordinator.named_graphs import NamedGraphs
+from cluster_core.coordinator.derived.gather_protocol import GATHER
+from cluster_core.coordinator.derived.named_graphs import NamedGraphs
+from cluster_core.coordinator.derived.search.messages import SEARCH, SearchAnswer, SearchRequest
+from cluster_core.coordinator.derived.sharding import Sharding
+from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.coordinator.read.follower_reads import FollowerReads
-from cluster_core.coordinator.read.gather_protocol import GATHER
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
-from cluster_core.coordinator.read.version_source import VersionSource
-from cluster_core.coordinator.search.messages import SEARCH, SearchAnswer, SearchRequest
-from cluster_core.coordinator.sharding import Sharding
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
@@ -80,7 +80,7 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from cluster_core.txn.validation_round import ValidationRounds
 
 if TYPE_CHECKING:
-    from cluster_core.coordinator.search.indexes import SearchIndexes
+    from cluster_core.coordinator.derived.search.indexes import SearchIndexes
     from cluster_core.coordinator.statements.execution.statements import Statements
 
 __all__ = ["Database", "Duty", "Shared"]
@@ -338,11 +338,11 @@ class Database:
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
         from cluster_core.columns.saved import SavedGenerations
-        from cluster_core.coordinator.column_cache import ColumnCache, History
+        from cluster_core.coordinator.derived.column_cache import ColumnCache, History
         from cluster_core.coordinator.statements.execution.context import StatementContext
         from cluster_core.coordinator.statements.execution.statements import Statements
         from cluster_core.coordinator.statements.reads.statistics import Sampler
-        from cluster_core.csv_input.files import CsvFiles
+        from cluster_core.files.files import CsvFiles
 
         sampler = Sampler(self.router, self.engine)
         # With the id, a later database of this name does not inherit the files.
@@ -417,8 +417,8 @@ class Database:
     @cached_property
     def searches(self) -> SearchIndexes:
         """The vector and full-text indexes, which are imported on first use too."""
-        from cluster_core.coordinator.search.feed import VersionFeed
-        from cluster_core.coordinator.search.indexes import SearchIndexes
+        from cluster_core.coordinator.derived.search.feed import VersionFeed
+        from cluster_core.coordinator.derived.search.indexes import SearchIndexes
         from cluster_core.search.saved import SavedCopies
 
         folder, cluster = self._search_folder, self._server.initial_cluster
@@ -444,7 +444,7 @@ class Database:
         )
 
     async def _serve_search(self, peer: NodeId, request: SearchRequest) -> SearchAnswer:
-        from cluster_core.coordinator.search.sharded import serve
+        from cluster_core.coordinator.derived.search.sharded import serve
 
         memory = self._server.budgets.governor.reserve(self.config.limits)
         return await serve(self.searches, memory, request)

@@ -26,7 +26,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP
-from cluster_core.coordinator.read.version_source import is_large_partition
+from cluster_core.coordinator.derived.version_source import is_large_partition
 from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.jobs.ingest.job import JOB, decode_job
 from cluster_core.replication.evaluation import read_definitions

@@ -20,8 +20,8 @@ from cluster_core.columns.budget import CacheBudget
 from cluster_core.columns.shard import ForeignKeys
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
-from cluster_core.coordinator import sharding
 from cluster_core.coordinator.changefeed import feed
+from cluster_core.coordinator.derived import sharding
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.fragments import FragmentRequest, Piece

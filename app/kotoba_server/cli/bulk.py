@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import typer
 
-from kotoba_server.cli.bulk_io.bolt_source.driver import import_driver
-from kotoba_server.cli.bulk_io.options import ImportOptions
 from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.options import with_options
+from kotoba_server.importer.bolt_source.driver import import_driver
+from kotoba_server.importer.options import ImportOptions
 
 __all__ = ["export", "import_"]
 

@@ -11,8 +11,6 @@ from kotoba_server.cli.backups import backup, backups, verify
 from kotoba_server.cli.bulk import export, import_
 from kotoba_server.cli.command_groups import GroupedCommands
 from kotoba_server.cli.completion import completion, databases
-from kotoba_server.cli.connection.connect import connect
-from kotoba_server.cli.connection.database import use_database
 from kotoba_server.cli.cypher import cypher
 from kotoba_server.cli.databases import databases_app
 from kotoba_server.cli.delete import delete
@@ -25,6 +23,8 @@ from kotoba_server.cli.restore import restore
 from kotoba_server.cli.standby import standby
 from kotoba_server.cli.transactions import transactions_app
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.connect import connect
+from kotoba_server.connection.database import use_database
 
 __all__ = ["client_app"]
 

@@ -113,8 +113,8 @@ def keys(context: typer.Context) -> list[tuple[str, str]]:
 
 def _ask(context: typer.Context, path: str, field: str) -> list[dict[str, Any]]:
     """Fetch a list from the cluster; return an empty one if the request fails."""
-    from kotoba_server.cli.connection.connect import connect
-    from kotoba_server.cli.connection.single_request import request
+    from kotoba_server.connection.connect import connect
+    from kotoba_server.connection.single_request import request
 
     try:
         found: list[dict[str, Any]] = request(

@@ -54,7 +54,7 @@ def _keys_create(
     credentials.
     """
     from kotoba_server.cli.commands.keys import create
-    from kotoba_server.cli.connection.database import database
+    from kotoba_server.connection.database import database
 
     chosen = database()
     databases = context.find_root().params["database"] or ([chosen] if chosen else [])

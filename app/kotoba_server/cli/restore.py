@@ -77,7 +77,7 @@ def restore(
     restore. See docs/operate/restore.md.
     """
     from kotoba_server.cli.commands.restore import begin, go_on, show
-    from kotoba_server.cli.connection.database import database
+    from kotoba_server.connection.database import database
 
     ways: dict[Literal["watch", "insist", "give_up"], bool] = {
         "watch": watch,

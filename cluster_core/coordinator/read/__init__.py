@@ -6,5 +6,4 @@
   ``snapshot_delegation.py``.
 - ``follower_reads.py`` and ``staleness.py``: follower reads and bounded staleness.
 - ``read_points.py`` and ``queries.py``: the entry points for the scan layer and for queries.
-- ``version_source.py``, ``version_arrays.py`` and ``gather_protocol.py``: reads for derived data.
 """

@@ -10,10 +10,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-from cluster_core.csv_input.files import CsvFormat
 from cluster_core.cypher.parser.clauses import Change, SortKey
 from cluster_core.cypher.parser.expressions import Call, Direction, Expression, Selector
 from cluster_core.cypher.procedures import Procedure
+from cluster_core.files.files import CsvFormat
 
 Assignment = tuple[int, Expression]
 

@@ -6,7 +6,6 @@ from collections import Counter
 from dataclasses import replace
 from typing import Final, Literal
 
-from cluster_core.csv_input.files import CsvFormat
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.calls import bind_call
 from cluster_core.cypher.binder.expressions import bind, is_aggregate, slots_of
@@ -24,6 +23,7 @@ from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.procedures import SHOWN
 from cluster_core.cypher.transaction_commands import TRANSACTION_COMMANDS
 from cluster_core.cypher.values import Kind
+from cluster_core.files.files import CsvFormat
 
 __all__ = ["bind_statement"]
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.app.bulk_io.fake_node import FakeNode
+from tests.app.importer.fake_node import FakeNode
 
 
 @pytest.fixture

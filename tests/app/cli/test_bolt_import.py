@@ -13,14 +13,14 @@ import pytest
 from neo4j import Session
 
 from kotoba_server.cli import run
-from kotoba_server.cli.bulk_io.bolt_source import counts, snapshot
-from kotoba_server.cli.bulk_io.bolt_source.connection import Connection
-from kotoba_server.cli.bulk_io.ledger.chunks import Chunks
 from kotoba_server.cli.client import client_app
-from kotoba_server.cli.connection import tls_trust
-from kotoba_server.cli.connection.database import use_database
 from kotoba_server.cli.server import server_app
+from kotoba_server.connection import tls_trust
+from kotoba_server.connection.database import use_database
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
+from kotoba_server.importer.bolt_source import counts, snapshot
+from kotoba_server.importer.bolt_source.connection import Connection
+from kotoba_server.importer.ledger.chunks import Chunks
 from pytest_kotoba import Servers
 from tests.documents import COMMAND_S, ROOT, Shell, typed_in
 

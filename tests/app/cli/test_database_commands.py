@@ -9,7 +9,7 @@ from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import Forbidden
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from kotoba_server.cli.connection.database import use_database
+from kotoba_server.connection.database import use_database
 
 RESULT = '{"columns": []}\n{"truncated": false, "statistics": {"elapsed_ms": 1.0}}\n'
 

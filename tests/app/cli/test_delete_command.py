@@ -9,7 +9,7 @@ import pytest
 
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from tests.app.bulk_io.fake_node import FakeNode
+from tests.app.importer.fake_node import FakeNode
 
 STEPS: list[dict[str, Any]] = [
     {"nodes": 1_000, "edges": 2_400, "left": 200, "cursor": "200.next"},

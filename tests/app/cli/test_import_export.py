@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from kotoba_server.cli import run
-from kotoba_server.cli.bulk_io.ledger import Ledger
-from kotoba_server.cli.bulk_io.ledger.chunks import Chunks
 from kotoba_server.cli.client import client_app
-from tests.app.bulk_io.fake_node import FakeNode
+from kotoba_server.importer.ledger import Ledger
+from kotoba_server.importer.ledger.chunks import Chunks
+from tests.app.importer.fake_node import FakeNode
 
 
 def kotoba(node: FakeNode, *arguments: str) -> int:

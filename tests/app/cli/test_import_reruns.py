@@ -11,10 +11,10 @@ import pytest
 
 from kotoba_client import Client
 from kotoba_server.cli import run
-from kotoba_server.cli.bulk_io.ledger.chunks import Chunks
-from kotoba_server.cli.bulk_io.resume.graph_checks import GraphChecks
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.importer.ledger.chunks import Chunks
+from kotoba_server.importer.resume.graph_checks import GraphChecks
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -324,7 +324,7 @@ def test_an_edited_file_is_imported_after_its_nodes_were_deleted(s):
 
 @pytest.mark.parametrize("witnesses", [1, 1_000])
 def test_a_partial_deletion_stops_the_import(s, monkeypatch, witnesses):
-    monkeypatch.setattr("kotoba_server.cli.bulk_io.ledger.chunks._WITNESSES_MAX", witnesses)
+    monkeypatch.setattr("kotoba_server.importer.ledger.chunks._WITNESSES_MAX", witnesses)
     assert s.load(FILES) == 0
     s.db.cypher("MATCH ()-[e {since: '2021'}]->() DELETE e")
     assert (s.load(FILES), s.counts()) == (2, (3, 1))

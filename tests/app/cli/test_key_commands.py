@@ -13,7 +13,7 @@ import respx
 
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from kotoba_server.cli.connection.credentials import use_credentials
+from kotoba_server.connection.credentials import use_credentials
 
 URL = "http://127.0.0.1:8080"
 MINE = "0123456789abcdef" * 4

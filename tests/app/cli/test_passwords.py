@@ -10,9 +10,9 @@ import pytest
 
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from kotoba_server.cli.connection.connect import connect
-from kotoba_server.cli.connection.credentials import credentials, use_credentials
 from kotoba_server.client_settings import ClientSettings
+from kotoba_server.connection.connect import connect
+from kotoba_server.connection.credentials import credentials, use_credentials
 
 KEY = "0123456789abcdef" * 4
 

@@ -14,8 +14,8 @@ from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.private_files import close_to_others, give_to_owner
-from tests.app.bulk_io.fake_node import FakeNode
-from tests.app.bulk_io.test_exporter import page
+from tests.app.importer.fake_node import FakeNode
+from tests.app.importer.test_exporter import page
 from tests.prerequisites import missing
 
 START_S = 30.0

@@ -29,7 +29,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.coordinator import column_cache
+from cluster_core.coordinator.derived import column_cache
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.runtime.expressions import cached_texts
 from tests.app.peers.nodes import until

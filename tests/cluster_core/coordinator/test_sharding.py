@@ -10,8 +10,8 @@ import pytest
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import group_of
 from cluster_core.common.versions import SHARDED_READS
-from cluster_core.coordinator import sharding
-from cluster_core.coordinator.sharding import Sharding
+from cluster_core.coordinator.derived import sharding
+from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import InvalidRequest, NoLeader, OutcomeUnknown, Unavailable
 
 PARTITIONS = Partitions(8, 12)

@@ -9,12 +9,12 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, ImportConfig
-from cluster_core.csv_input.errors import Unreadable, Unwritable
-from cluster_core.csv_input.export_files import ExportFile
-from cluster_core.csv_input.export_folder import ExportFolder
-from cluster_core.csv_input.files import CsvFiles
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.apoc.json_stream import JsonSplitter
+from cluster_core.files.errors import Unreadable, Unwritable
+from cluster_core.files.export_files import ExportFile
+from cluster_core.files.export_folder import ExportFolder
+from cluster_core.files.files import CsvFiles
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 

@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator import sharding
+from cluster_core.coordinator.derived import sharding
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, SchemaError
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.search import workers

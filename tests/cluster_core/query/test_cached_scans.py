@@ -9,7 +9,7 @@ import pytest
 from msgspec import structs
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator import column_cache
+from cluster_core.coordinator.derived import column_cache
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.temporal import from_stored_text
 from cluster_core.query import cached_scans

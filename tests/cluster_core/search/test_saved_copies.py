@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.search import indexes
+from cluster_core.coordinator.derived.search import indexes
 from tests.cluster_core.cypher.town import rows_of
 from tests.waiting import eventually
 

@@ -9,8 +9,7 @@ from typing import Final
 import pytest
 
 from cluster_core.columns import builder, external_sort, pages, table
-from cluster_core.coordinator import column_cache
-from cluster_core.coordinator.read import version_source
+from cluster_core.coordinator.derived import column_cache, version_source
 from cluster_core.coordinator.statements.execution import store
 
 __all__ = ["ANY_SAVING", "eager_cache", "shrink_files"]

@@ -9,8 +9,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from cluster_core.coordinator.read import version_source
-from cluster_core.coordinator.search import indexes, local_index
+from cluster_core.coordinator.derived import version_source
+from cluster_core.coordinator.derived.search import indexes, local_index
 from tests.simulation.harness.world import SimNode
 
 __all__ = ["eager_search"]

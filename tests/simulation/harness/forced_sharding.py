@@ -10,8 +10,8 @@ import pytest
 
 from cluster_core.columns import generation
 from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.coordinator import column_cache, gathers, sharding
-from cluster_core.coordinator.search import local_index
+from cluster_core.coordinator.derived import column_cache, gathers, sharding
+from cluster_core.coordinator.derived.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher import engine
 from cluster_core.cypher.runtime.cached import fragments

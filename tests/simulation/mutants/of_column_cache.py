@@ -19,10 +19,14 @@ from cluster_core.columns.read_log import ReadRecorder
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.table import Table
 from cluster_core.columns.view import GraphView
-from cluster_core.coordinator import column_cache
-from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived.column_cache import ColumnCache
+from cluster_core.coordinator.derived.version_source import (
+    ChangeCursor,
+    PartitionState,
+    VersionSource,
+)
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.coordinator.read.version_source import ChangeCursor, PartitionState, VersionSource
 from cluster_core.coordinator.statements.reads import cached_owners
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Break, Mutant, Whole

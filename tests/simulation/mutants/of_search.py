@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from cluster_core.coordinator.read.version_source import ChangeCursor
-from cluster_core.coordinator.search import sharded
-from cluster_core.coordinator.search.local_index import Content, LocalIndex
-from cluster_core.coordinator.search.local_searcher import LocalSearcher
+from cluster_core.coordinator.derived.search import sharded
+from cluster_core.coordinator.derived.search.local_index import Content, LocalIndex
+from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
+from cluster_core.coordinator.derived.version_source import ChangeCursor
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows

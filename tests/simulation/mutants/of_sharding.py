@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.view import GraphView
-from cluster_core.coordinator import gathers
-from cluster_core.coordinator.column_cache import ColumnCache
-from cluster_core.coordinator.gathers import GatherClient, GatherServer
-from cluster_core.coordinator.sharding import Sharding
+from cluster_core.coordinator.derived import gathers
+from cluster_core.coordinator.derived.column_cache import ColumnCache
+from cluster_core.coordinator.derived.gathers import GatherClient, GatherServer
+from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.coordinator.statements.execution import fragment_server
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.cypher.runtime.cached import fragments

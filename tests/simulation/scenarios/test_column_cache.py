@@ -17,10 +17,9 @@ from cluster_core.columns import budget, generation
 from cluster_core.columns.view import GraphView
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import group_of
-from cluster_core.coordinator import column_cache
-from cluster_core.coordinator.read import version_source
-from cluster_core.coordinator.read.version_arrays import visible_in
-from cluster_core.coordinator.read.version_source import VersionSource
+from cluster_core.coordinator.derived import column_cache, version_source
+from cluster_core.coordinator.derived.version_arrays import visible_in
+from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
 from cluster_core.graph.requests.operations import CreateNode

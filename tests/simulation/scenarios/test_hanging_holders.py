@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from cluster_core.coordinator.search import sharded
+from cluster_core.coordinator.derived.search import sharded
 from cluster_core.coordinator.statements.execution import fragment_server, store
 from cluster_core.replication.rpc import REPLY, REQUEST
 from tests.simulation.harness.eager_cache import eager_cache

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.coordinator import named_graphs
+from cluster_core.coordinator.derived import named_graphs
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.cypher.procedures.algo import jobs
 from cluster_core.errors import Unavailable

@@ -11,8 +11,8 @@ import pytest
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import META_GROUP
-from cluster_core.coordinator import column_cache
-from cluster_core.coordinator.search import memory
+from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived.search import memory
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher import engine
 from cluster_core.errors import NoLeader, NotFound, Terminated, TooLarge

@@ -6,9 +6,9 @@ import pytest
 
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution.history import History
-from cluster_core.csv_input.files import CsvChunk, CsvFiles
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import ConstraintViolated
+from cluster_core.files.files import CsvChunk, CsvFiles
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.replication.writer_queue import LEASE_S
 from tests.simulation.harness.world import play

@@ -14,8 +14,8 @@ import pytest
 
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
-from cluster_core.coordinator.read.version_source import VersionSource
-from cluster_core.coordinator.search import local_index
+from cluster_core.coordinator.derived.search import local_index
+from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import TooLarge
 from cluster_core.search import vector_space

@@ -13,8 +13,8 @@ from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.view import GraphView
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import group_of
-from cluster_core.coordinator import column_cache, gathers, sharding
-from cluster_core.coordinator.gathers import GatherServer
+from cluster_core.coordinator.derived import column_cache, gathers, sharding
+from cluster_core.coordinator.derived.gathers import GatherServer
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.errors import NoLeader

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.coordinator import sharding
+from cluster_core.coordinator.derived import sharding
 from cluster_core.cypher import engine
 from cluster_core.cypher.procedures.algo import jobs
 from cluster_core.cypher.runtime import result as result_buffer

@@ -8,11 +8,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from cluster_core.coordinator import sharding
-from cluster_core.coordinator.search import local_index, sharded
-from cluster_core.coordinator.search.indexes import SearchIndexes
-from cluster_core.coordinator.search.local_index import LocalIndex
-from cluster_core.coordinator.search.local_searcher import LocalSearcher
+from cluster_core.coordinator.derived import sharding
+from cluster_core.coordinator.derived.search import local_index, sharded
+from cluster_core.coordinator.derived.search.indexes import SearchIndexes
+from cluster_core.coordinator.derived.search.local_index import LocalIndex
+from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated, TooLarge, Unavailable
 from cluster_core.search import vector_space

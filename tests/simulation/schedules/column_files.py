@@ -16,8 +16,8 @@ from cluster_core.columns.data_file import DataFile
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.coordinator import column_cache
-from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived.column_cache import ColumnCache
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules import divergence, restoring
 from tests.simulation.schedules.column_cache import (

@@ -14,8 +14,8 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator import sharding
-from cluster_core.coordinator.search import local_index
+from cluster_core.coordinator.derived import sharding
+from cluster_core.coordinator.derived.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import Conflict

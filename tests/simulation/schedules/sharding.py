@@ -14,8 +14,8 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns import builder, generation
 from cluster_core.common.types import group_of
-from cluster_core.coordinator import column_cache
-from cluster_core.coordinator.gathers import GatherServer
+from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived.gathers import GatherServer
 from cluster_core.coordinator.statements import results
 from cluster_core.coordinator.statements.execution import fragment_server
 from cluster_core.errors import Conflict, Unavailable

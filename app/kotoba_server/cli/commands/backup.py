@@ -12,12 +12,12 @@ from urllib.parse import quote
 from rich.console import RenderableType
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
-from kotoba_server.cli.bulk_io.progress import Meter, metered
 from kotoba_server.cli.commands.client import print_json
 from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, duration, page, show, table
-from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.single_request import request
+from kotoba_server.importer.progress import Meter, metered
 
 __all__ = ["back_up", "seconds_of", "show_jobs", "stop_job"]
 

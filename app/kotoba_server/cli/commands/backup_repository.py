@@ -20,12 +20,12 @@ from cluster_core.jobs.archive.repository import BackupRepository, Catalogue
 from cluster_core.jobs.archive.rows import Row, content_of
 from cluster_core.jobs.archive.targets import canonical, open_store
 from cluster_core.jobs.archive.verify import verify
-from kotoba_server.cli.bulk_io.progress import metered
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, page, table
-from kotoba_server.cli.connection.database import database
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.database import database
+from kotoba_server.importer.progress import metered
 
 __all__ = ["check", "expire", "print_rows", "show"]
 

@@ -17,29 +17,6 @@ from typing import Any, Final, NamedTuple
 from rich.console import Console
 from rich.table import Table
 
-from kotoba_server.cli.bulk_io.bolt_source.address import Address, address_of
-from kotoba_server.cli.bulk_io.bolt_source.connection import Connection, connected
-from kotoba_server.cli.bulk_io.bolt_source.counts import (
-    Compared,
-    Tally,
-    compared,
-    count_source,
-    count_target,
-)
-from kotoba_server.cli.bulk_io.bolt_source.schema import Schema, create_schema, read_schema
-from kotoba_server.cli.bulk_io.bolt_source.snapshot import Manifest, Snapshot
-from kotoba_server.cli.bulk_io.ledger import Ledger
-from kotoba_server.cli.bulk_io.loading.restore_progress import last_restore
-from kotoba_server.cli.bulk_io.loading.summary import (
-    Outcome,
-    failure_lines,
-    json_of,
-    print_json,
-    printable,
-)
-from kotoba_server.cli.bulk_io.options import ImportOptions
-from kotoba_server.cli.bulk_io.progress import duration_text, metered
-from kotoba_server.cli.bulk_io.resume.graph_checks import GraphChecks
 from kotoba_server.cli.commands.bulk_import import (
     INCOMPLETE,
     load,
@@ -48,9 +25,32 @@ from kotoba_server.cli.commands.bulk_import import (
     resumable,
     target_of,
 )
-from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.connection.database import database, program
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import Api
+from kotoba_server.connection.database import database, program
+from kotoba_server.importer.bolt_source.address import Address, address_of
+from kotoba_server.importer.bolt_source.connection import Connection, connected
+from kotoba_server.importer.bolt_source.counts import (
+    Compared,
+    Tally,
+    compared,
+    count_source,
+    count_target,
+)
+from kotoba_server.importer.bolt_source.schema import Schema, create_schema, read_schema
+from kotoba_server.importer.bolt_source.snapshot import Manifest, Snapshot
+from kotoba_server.importer.ledger import Ledger
+from kotoba_server.importer.loading.restore_progress import last_restore
+from kotoba_server.importer.loading.summary import (
+    Outcome,
+    failure_lines,
+    json_of,
+    print_json,
+    printable,
+)
+from kotoba_server.importer.options import ImportOptions
+from kotoba_server.importer.progress import duration_text, metered
+from kotoba_server.importer.resume.graph_checks import GraphChecks
 
 __all__ = ["import_database"]
 

@@ -13,9 +13,6 @@ from typing import Any, BinaryIO
 import orjson
 
 from cluster_core.graph.model.car import BadBlock
-from kotoba_server.cli.bulk_io.progress import Meter, duration_text, metered
-from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.connection.credentials import credentials
 from kotoba_server.cli.exports.atomic_files import is_special, renaming, replacing, write_errors
 from kotoba_server.cli.exports.delimited import DELIMITERS
 from kotoba_server.cli.exports.exporter import Exported, Exporter
@@ -25,6 +22,9 @@ from kotoba_server.cli.exports.options import ExportOptions
 from kotoba_server.cli.exports.spool import Spool
 from kotoba_server.cli.exports.targets import GRAPH_FORMATS, STDOUT, Target, target_of
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.api import Api
+from kotoba_server.connection.credentials import credentials
+from kotoba_server.importer.progress import Meter, duration_text, metered
 from kotoba_server.private_files import write_privately
 
 __all__ = ["export_files"]

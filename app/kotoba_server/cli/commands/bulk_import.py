@@ -17,18 +17,22 @@ from typing import Final, NamedTuple
 
 import orjson
 
-from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
-from kotoba_server.cli.bulk_io.loading.bulk_load import CHUNK_ROWS as PAGE_ROWS
-from kotoba_server.cli.bulk_io.loading.bulk_load import PAGES_AT_ONCE, BulkLoad
-from kotoba_server.cli.bulk_io.loading.loader import (
+from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.api import Api, GaveUp
+from kotoba_server.connection.credentials import credentials
+from kotoba_server.connection.database import database, is_database_optional, use_database
+from kotoba_server.importer.ledger import Ledger, LedgerFailed
+from kotoba_server.importer.loading.bulk_load import CHUNK_ROWS as PAGE_ROWS
+from kotoba_server.importer.loading.bulk_load import PAGES_AT_ONCE, BulkLoad
+from kotoba_server.importer.loading.loader import (
     CONNECTIONS,
     FileReport,
     Loader,
     TooManyFailures,
     Update,
 )
-from kotoba_server.cli.bulk_io.loading.merge_operations import Keys, Merges
-from kotoba_server.cli.bulk_io.loading.summary import (
+from kotoba_server.importer.loading.merge_operations import Keys, Merges
+from kotoba_server.importer.loading.summary import (
     Outcome,
     causes_of,
     failure_lines,
@@ -36,26 +40,22 @@ from kotoba_server.cli.bulk_io.loading.summary import (
     print_json,
     print_table,
 )
-from kotoba_server.cli.bulk_io.loading.unique_keys import find_keys
-from kotoba_server.cli.bulk_io.model.columns import BadColumn, Column, parse_column
-from kotoba_server.cli.bulk_io.model.sources import BadSource, Source
-from kotoba_server.cli.bulk_io.options import ImportOptions
-from kotoba_server.cli.bulk_io.planning.derived import Identified, Input, identify
-from kotoba_server.cli.bulk_io.planning.foreign_keys import foreign_keys
-from kotoba_server.cli.bulk_io.planning.inputs import sources_of
-from kotoba_server.cli.bulk_io.planning.missing_nodes import missing_nodes, require_ends
-from kotoba_server.cli.bulk_io.planning.preview import (
+from kotoba_server.importer.loading.unique_keys import find_keys
+from kotoba_server.importer.model.columns import BadColumn, Column, parse_column
+from kotoba_server.importer.model.sources import BadSource, Source
+from kotoba_server.importer.options import ImportOptions
+from kotoba_server.importer.planning.derived import Identified, Input, identify
+from kotoba_server.importer.planning.foreign_keys import foreign_keys
+from kotoba_server.importer.planning.inputs import sources_of
+from kotoba_server.importer.planning.missing_nodes import missing_nodes, require_ends
+from kotoba_server.importer.planning.preview import (
     dry_run,
     print_detected,
     print_hints,
 )
-from kotoba_server.cli.bulk_io.progress import Meter, metered
-from kotoba_server.cli.bulk_io.reading import check_header
-from kotoba_server.cli.bulk_io.resume.reruns import Reruns
-from kotoba_server.cli.connection.api import Api, GaveUp
-from kotoba_server.cli.connection.credentials import credentials
-from kotoba_server.cli.connection.database import database, is_database_optional, use_database
-from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.importer.progress import Meter, metered
+from kotoba_server.importer.reading import check_header
+from kotoba_server.importer.resume.reruns import Reruns
 from kotoba_server.private_files import close_to_others, write_privately
 
 __all__ = [

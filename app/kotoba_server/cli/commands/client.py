@@ -17,11 +17,11 @@ from rich.segment import Segment
 
 from kotoba_client import AsyncClient, KotobaError, Resolved
 from kotoba_server.cli.commands.tables import print_events_line, print_result, print_status
-from kotoba_server.cli.connection.credentials import credentials
-from kotoba_server.cli.connection.database import database, program
-from kotoba_server.cli.connection.single_request import failure_line, request
-from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.credentials import credentials
+from kotoba_server.connection.database import database, program
+from kotoba_server.connection.single_request import failure_line, request
+from kotoba_server.connection.tls_trust import tls_for
 
 __all__ = [
     "Output",
@@ -172,7 +172,7 @@ def _typed_by_hand() -> Iterator[None]:
 
 
 def _parse(text: str) -> Any:
-    from kotoba_server.cli.connection.json_input import BadJson, read_json
+    from kotoba_server.connection.json_input import BadJson, read_json
 
     given = read_argument(text)
     try:

@@ -9,8 +9,8 @@ from rich.table import Table
 from kotoba_client.database_paths import database_path
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.commands.delete import confirm
-from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import Misused
+from kotoba_server.connection.single_request import request
 
 __all__ = ["create", "drop", "show"]
 

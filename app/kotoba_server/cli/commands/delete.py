@@ -7,12 +7,12 @@ import sys
 import time
 from typing import Any, Final, Literal
 
-from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.api import Api, ApiResponse, GaveUp
-from kotoba_server.cli.connection.database import database
-from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import Api, ApiResponse, GaveUp
+from kotoba_server.connection.database import database
+from kotoba_server.connection.single_request import request
+from kotoba_server.importer.progress import duration_text, metered
 
 __all__ = ["confirm", "delete_all"]
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 from rich.console import Console, RenderableType
 
 from kotoba_server.cli.commands.views import Notice, page, show, table
-from kotoba_server.cli.connection.single_request import request
+from kotoba_server.connection.single_request import request
 
 __all__ = ["distribution"]
 

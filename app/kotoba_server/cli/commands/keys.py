@@ -12,9 +12,9 @@ from urllib.parse import quote
 from rich.table import Table
 
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.credentials import credentials
-from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.credentials import credentials
+from kotoba_server.connection.single_request import request
 
 __all__ = ["create", "revoke", "show"]
 

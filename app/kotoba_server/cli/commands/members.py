@@ -11,8 +11,8 @@ from rich.text import Text
 
 from kotoba_server.cli.commands.client import console
 from kotoba_server.cli.commands.views import Notice, duration, names, page, show, table
-from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.single_request import request
 
 __all__ = ["change", "give_up", "keep", "list_members", "remove"]
 

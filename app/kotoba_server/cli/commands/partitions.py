@@ -10,8 +10,8 @@ from rich.text import Text
 from kotoba_server.cli.commands.client import console
 from kotoba_server.cli.commands.rebalance import move_text, notice
 from kotoba_server.cli.commands.views import Notice, names, page, show, table
-from kotoba_server.cli.connection.database import database, program
-from kotoba_server.cli.connection.single_request import request
+from kotoba_server.connection.database import database, program
+from kotoba_server.connection.single_request import request
 
 __all__ = ["lead", "list_partitions", "locate"]
 

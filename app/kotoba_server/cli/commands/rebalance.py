@@ -10,7 +10,7 @@ from rich.console import Console, RenderableType
 from cluster_core.common.activity import DATABASE
 from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, duration, page, show, table
-from kotoba_server.cli.connection.single_request import request
+from kotoba_server.connection.single_request import request
 
 __all__ = ["move_text", "notice", "rebalance"]
 

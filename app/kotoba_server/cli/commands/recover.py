@@ -37,8 +37,8 @@ from cluster_core.server.migration import needs_migration
 from cluster_core.storage.sidecar import IDENTITY_COPY
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.commands.salvage import recoverable_store
-from kotoba_server.cli.connection.single_request import listens_at
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.single_request import listens_at
 from kotoba_server.private_files import give_to_owner, write_privately
 
 __all__ = ["apply_plan", "inspect_node", "make_plan", "recover"]

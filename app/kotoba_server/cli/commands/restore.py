@@ -12,20 +12,20 @@ from typing import Any, Final, Literal, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
 from cluster_core.common.status import Obstacle
-from kotoba_server.cli.bulk_io.loading.restore_progress import (
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import Api
+from kotoba_server.connection.credentials import credentials
+from kotoba_server.connection.database import database, program
+from kotoba_server.connection.single_request import request
+from kotoba_server.importer.loading.restore_progress import (
     PATH,
     Status,
     counts_of,
     require_done,
     watch,
 )
-from kotoba_server.cli.bulk_io.progress import metered
-from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.connection.credentials import credentials
-from kotoba_server.cli.connection.database import database, program
-from kotoba_server.cli.connection.single_request import request
-from kotoba_server.command_errors import CommandFailed
+from kotoba_server.importer.progress import metered
 
 __all__ = ["begin", "go_on", "show"]
 

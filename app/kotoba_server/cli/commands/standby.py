@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339, wall_of
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.api import Api
-from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import Api
+from kotoba_server.connection.single_request import request
 
 __all__ = ["begin", "change", "show"]
 

@@ -7,8 +7,8 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from kotoba_server.cli.commands.client import print_json
-from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.single_request import request
 
 __all__ = ["show", "terminate"]
 

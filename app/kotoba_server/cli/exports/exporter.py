@@ -26,9 +26,9 @@ from cluster_core.graph.model.blocks import decode_block, link_of, linked_digest
 from cluster_core.graph.model.car import CarWriter, archived_blocks
 from cluster_core.graph.model.cid import cid_text, parse_cid
 from cluster_core.graph.model.values import Link
-from kotoba_server.cli.bulk_io.progress import Meter
-from kotoba_server.cli.connection.api import Api, one_ahead, together
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.api import Api, one_ahead, together
+from kotoba_server.importer.progress import Meter
 
 __all__ = ["PAGE_ROWS", "Exported", "Exporter"]
 

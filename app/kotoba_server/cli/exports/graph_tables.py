@@ -11,10 +11,10 @@ from typing import Any, BinaryIO, Final
 
 from cluster_core.common.spreadsheets import is_formula
 from kotoba_client.values import value_from_json
-from kotoba_server.cli.bulk_io.model.columns import PANDAS_INDEX
 from kotoba_server.cli.exports.delimited import line_of
 from kotoba_server.cli.exports.properties import JSON, json_header, json_text, kind_of, plain_text
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.importer.model.columns import PANDAS_INDEX
 
 __all__ = ["DelimitedTable", "ParquetTable"]
 

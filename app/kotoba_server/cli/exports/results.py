@@ -12,10 +12,10 @@ import orjson
 from cluster_core.common.spreadsheets import is_formula
 from kotoba_client.arrow import text_of
 from kotoba_client.cypher import row_from_json
-from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.exports.delimited import DELIMITERS, line_of
 from kotoba_server.cli.exports.spool import Spool
 from kotoba_server.cli.exports.targets import Target
+from kotoba_server.importer.progress import Meter
 
 __all__ = ["write_result"]
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from kotoba_server.cli.bulk_io.progress import Meter
+from kotoba_server.importer.progress import Meter
 
 __all__ = ["Spool"]
 

@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable
 from typing import Any, Final
 
-from kotoba_server.cli.connection.json_input import BadJson, read_json
 from kotoba_server.command_errors import Misused
+from kotoba_server.connection.json_input import BadJson, read_json
 
 __all__ = ["is_expression", "parameters_of_expression", "parameters_of_text"]
 

@@ -7,9 +7,9 @@ import sys
 from typing import Final
 
 from kotoba_client import Client, InvalidRequest, KotobaError, PasswordChangeRequired, Unauthorized
-from kotoba_server.cli.connection.credentials import ask_password, credentials, use_credentials
-from kotoba_server.cli.connection.single_request import failure_line
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.credentials import ask_password, credentials, use_credentials
+from kotoba_server.connection.single_request import failure_line
 
 __all__ = ["change_password", "may_hold_password", "sign_in"]
 

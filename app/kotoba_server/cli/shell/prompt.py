@@ -19,12 +19,12 @@ from prompt_toolkit.lexers import PygmentsLexer
 from pygments.lexers.graph import CypherLexer
 
 from kotoba_client import KotobaError
-from kotoba_server.cli.connection.database import database
 from kotoba_server.cli.shell.formatting import quoted_name
 from kotoba_server.cli.shell.passwords import may_hold_password
 from kotoba_server.cli.shell.runner import Runner
 from kotoba_server.cli.shell.scripts import is_open
 from kotoba_server.command_errors import Misused
+from kotoba_server.connection.database import database
 
 __all__ = ["HISTORY", "Names", "converse"]
 

@@ -26,8 +26,6 @@ from kotoba_client import (
 )
 from kotoba_client.database_paths import database_path, path_in
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.database import database, use_database
-from kotoba_server.cli.connection.single_request import failure_line
 from kotoba_server.cli.exports.targets import STDOUT, Target
 from kotoba_server.cli.shell.formatting import literal, pointer, print_answer
 from kotoba_server.cli.shell.parameters import (
@@ -39,6 +37,8 @@ from kotoba_server.cli.shell.passwords import may_hold_password
 from kotoba_server.cli.shell.scripts import Statement, statements_in
 from kotoba_server.cli.shell.transactions import Transaction
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.database import database, use_database
+from kotoba_server.connection.single_request import failure_line
 from kotoba_server.private_files import write_privately
 
 __all__ = ["Runner"]
@@ -313,8 +313,8 @@ class _Saved:
 
 def _save_result(lines: Iterator[Any], target: Target, stream: BinaryIO) -> _Saved:
     """Write the rows of a decoded NDJSON response. Raises CommandFailed if some are missing."""
-    from kotoba_server.cli.bulk_io.progress import metered
     from kotoba_server.cli.exports.results import write_result
+    from kotoba_server.importer.progress import metered
 
     saved = _Saved({**next(lines), "rows": []}, notes=[target.note] if target.note else [])
     columns = saved.answer["columns"]

@@ -8,13 +8,13 @@ from typing import Any
 
 from kotoba_client import Client
 from kotoba_server.cli.commands.client import read_argument
-from kotoba_server.cli.connection.credentials import credentials
-from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.cli.exports.targets import Target
 from kotoba_server.cli.shell.passwords import change_password, sign_in
 from kotoba_server.cli.shell.runner import Runner
 from kotoba_server.cli.shell.scripts import statements_in
 from kotoba_server.command_errors import Misused
+from kotoba_server.connection.credentials import credentials
+from kotoba_server.connection.tls_trust import tls_for
 
 __all__ = ["run", "run_password_change"]
 

@@ -15,8 +15,8 @@ import httpx
 
 from kotoba_client import Client, KotobaError, Request
 from kotoba_client.database_paths import path_in
-from kotoba_server.cli.connection.database import database
 from kotoba_server.command_errors import Misused
+from kotoba_server.connection.database import database
 
 __all__ = ["Transaction"]
 

@@ -32,9 +32,9 @@ from cluster_core.common.ports import Clock
 from cluster_core.common.principals import Privilege
 from cluster_core.common.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.types import NodeId
-from cluster_core.csv_input.locations import URL_CHARACTERS_MAX, name_of
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Terminated
+from cluster_core.files.locations import URL_CHARACTERS_MAX, name_of
 
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
     from cluster_core.cypher.statements import Statement

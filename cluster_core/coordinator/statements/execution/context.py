@@ -14,21 +14,21 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.changefeed.feed import Feed
-from cluster_core.coordinator.column_cache import ColumnCache
-from cluster_core.coordinator.named_graphs import NamedGraphs
+from cluster_core.coordinator.derived.column_cache import ColumnCache
+from cluster_core.coordinator.derived.named_graphs import NamedGraphs
+from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
-from cluster_core.coordinator.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX, Speculation
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.statements.writes.cid_assignment import Origin
 from cluster_core.coordinator.write.writes import Writes
-from cluster_core.csv_input.files import CsvFiles
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.files.files import CsvFiles
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.results import ServedConsistency

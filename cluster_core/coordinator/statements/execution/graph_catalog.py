@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cluster_core.common.named_graphs import Edit, GraphEntry, Part
-from cluster_core.coordinator.named_graphs import NamedGraphs
+from cluster_core.coordinator.derived.named_graphs import NamedGraphs
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.errors import KotobaError
 

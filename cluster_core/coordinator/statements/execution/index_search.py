@@ -18,8 +18,8 @@ from cluster_core.columns.arrays import EMPTY, compute
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES
-from cluster_core.coordinator.search.local_searcher import LocalSearcher
-from cluster_core.coordinator.search.sharded import ShardedSearcher
+from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
+from cluster_core.coordinator.derived.search.sharded import ShardedSearcher
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of

@@ -11,7 +11,7 @@ from typing import Final
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.coordinator.search.indexes import SearchIndexes
+from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index

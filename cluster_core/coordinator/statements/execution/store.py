@@ -58,7 +58,6 @@ from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.writes.write_memory import MemoryAccount
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
-from cluster_core.csv_input.files import CsvChunk, CsvFormat
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.ids import integer_id
@@ -76,6 +75,7 @@ from cluster_core.cypher.store import (
 )
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
+from cluster_core.files.files import CsvChunk, CsvFormat
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy

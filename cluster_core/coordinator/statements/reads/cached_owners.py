@@ -22,7 +22,7 @@ from cluster_core.columns.generation import Generation, WantedIndex
 from cluster_core.columns.table import as_ids
 from cluster_core.columns.value_index import ValueIndex
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.indexes.unique import unique_key

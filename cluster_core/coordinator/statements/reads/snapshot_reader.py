@@ -18,7 +18,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
 from cluster_core.common.versions import OWNER_RECORDS, PAIR_LOOKUPS
-from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.reads.cached_owners import cached_owners

@@ -7,8 +7,6 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final
 
-from cluster_core.csv_input.errors import Unwritable
-from cluster_core.csv_input.locations import name_of
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.procedures.apoc.dynamic import results
 from cluster_core.cypher.procedures.apoc.export_formats import CsvFormat, Format, JsonFormat
@@ -25,6 +23,8 @@ from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.sizes import require_room
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element, Kind, Path, Relationship
+from cluster_core.files.errors import Unwritable
+from cluster_core.files.locations import name_of
 
 __all__ = ["TABLE"]
 

@@ -9,8 +9,6 @@ from functools import partial
 from typing import Final
 from urllib.parse import quote
 
-from cluster_core.csv_input.errors import Unreadable
-from cluster_core.csv_input.locations import name_of
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.functions.apoc.json_parser import parse_json
 from cluster_core.cypher.procedures.apoc.json_stream import JsonSplitter, Piece
@@ -18,6 +16,8 @@ from cluster_core.cypher.procedures.arguments import flag_option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
 from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.values import Datum, Kind
+from cluster_core.files.errors import Unreadable
+from cluster_core.files.locations import name_of
 
 __all__ = ["TABLE"]
 

@@ -6,15 +6,15 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final
 
-from cluster_core.csv_input.errors import Unreadable
-from cluster_core.csv_input.files import CsvChunk
-from cluster_core.csv_input.locations import name_of
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.runtime.context import Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.values import kind_of
+from cluster_core.files.errors import Unreadable
+from cluster_core.files.files import CsvChunk
+from cluster_core.files.locations import name_of
 
 __all__ = ["LoadCsv"]
 

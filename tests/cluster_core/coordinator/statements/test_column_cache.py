@@ -11,7 +11,7 @@ from cluster_core.columns.generation import INDEX_MISSES
 from cluster_core.columns.properties import UNDECODED
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.statements.execution import store
 from tests.cluster_core.single_node import single_node
 

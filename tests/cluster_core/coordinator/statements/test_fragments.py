@@ -13,7 +13,7 @@ from cluster_core.columns import traversal
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.coordinator import gathers, sharding
+from cluster_core.coordinator.derived import gathers, sharding
 from cluster_core.coordinator.statements import results
 from cluster_core.coordinator.statements.execution import fragment_server, scatter, store
 from cluster_core.coordinator.statements.writes import cid_assignment

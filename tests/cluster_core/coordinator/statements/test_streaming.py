@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.column_cache import ColumnCache
+from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.statements.execution import streaming
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError

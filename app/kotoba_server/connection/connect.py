@@ -1,0 +1,59 @@
+"""Connection setup: chooses the server, database, credentials and trusted authorities."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from kotoba_server.client_settings import ClientSettings, SettingError
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.credentials import Credentials, use_credentials
+from kotoba_server.connection.database import use_database
+
+__all__ = ["connect"]
+
+
+def connect(given: Mapping[str, Any], *, may_prompt: bool = True) -> str:
+    """Apply the global options, and return the URL to use.
+
+    Among several URLs, a ready server is preferred. Raises CommandFailed.
+    """
+    named = {**given, "url": ",".join(given.get("url") or ()) or None}
+    named["database"] = next(iter(given.get("database") or ()), None)
+    try:
+        settings = ClientSettings.load(named)
+        chosen = _credentials(settings, given)
+    except SettingError as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+    use_credentials(chosen if may_prompt or chosen.keys() != {"user"} else {})
+    use_database(settings.database)
+    urls = [re.sub("//.*@", "//", url) for url in settings.urls]  # messages show them
+    if settings.tls_ca is not None:
+        from kotoba_server.connection.tls_trust import trust
+
+        trust(settings.tls_ca)
+    if len(urls) == 1:
+        return urls[0]
+    from kotoba_server.connection.single_request import first_in_reach
+
+    return first_in_reach(urls)
+
+
+def _credentials(settings: ClientSettings, given: Mapping[str, Any]) -> Credentials:
+    """Choose the credentials: those in a URL, then of an option, then a key, then a user."""
+    for url in map(urlsplit, settings.urls):
+        if url.username:
+            return {"user": unquote(url.username), "password": unquote(url.password or "")}
+    if given.get("user") and given.get("key_file"):
+        raise SettingError("--user does not go with --key-file")
+    if given.get("password_file") and settings.user is None:
+        raise SettingError("--password-file needs --user")
+    if not (given.get("user") or given.get("password_file")) and (key := settings.key):
+        return {"api_key": key}
+    if settings.user is None:
+        return {}
+    if (password := settings.read_password()) is None:
+        return {"user": settings.user}
+    return {"user": settings.user, "password": password}

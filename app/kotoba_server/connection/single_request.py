@@ -1,0 +1,143 @@
+"""Single requests to one server without retries, server probes, and one-line error messages."""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import httpx
+import orjson
+
+from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
+from kotoba_client.database_paths import path_in
+from kotoba_client.routing import ANSWER_S_MAX
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.credentials import credentials
+from kotoba_server.connection.database import database
+from kotoba_server.connection.tls_trust import tls_for
+
+__all__ = ["failure_line", "first_in_reach", "listens_at", "request"]
+
+_PROBE_S: Final = 1.0
+"""The client adds another second for the network."""
+
+_ADVICE: Final = {
+    "unauthorized": "; use kotoba --user NAME or --key-file FILE, or set KOTOBA_API_KEY",
+    "password_change_required": "; change it: kotoba --user NAME cypher --change-password",
+    "no_leader": "; who is missing: kotoba members",
+    "forbidden": "; an admin makes one: kotoba keys create NAME --role ROLE",
+}
+"""Hints by error code, where another command helps."""
+
+
+def first_in_reach(urls: Sequence[str]) -> str:
+    """Return the first ready server, else the first that responds, else the first."""
+    answering = None
+    for url in urls:
+        try:
+            _probe(url, "/readyz", tls_for(url))
+        except Unreachable:
+            continue
+        except ProblemError:
+            answering = answering or url
+        else:
+            return url
+    return answering or urls[0]
+
+
+def listens_at(address: str) -> bool:
+    """Return whether a server of any cluster listens there, even one too busy to respond."""
+    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    for scheme in ("http", "https"):
+        try:
+            if b"is_live" in _probe(f"{scheme}://{address}", "/livez", unverified):
+                return True
+        except Unreachable as error:
+            if isinstance(error.why, httpx.ReadTimeout | httpx.WriteTimeout):
+                return True
+        except ProblemError:
+            continue
+    return False
+
+
+def _probe(url: str, path: str, tls: ssl.SSLContext | None) -> bytes:
+    with Client(url, tls=tls, timeout_s=0) as node:
+        return node.ask(Request(method="GET", path=path, once_s=_PROBE_S, timed=False)).content
+
+
+def request(
+    url: str,
+    method: str,
+    path: str,
+    *,
+    body: Any = None,
+    idempotency_key: str | None = None,
+    parameters: Mapping[str, str] | None = None,
+    accept: tuple[int, ...] = (),
+    answer_s: float = ANSWER_S_MAX,
+) -> dict[str, Any]:
+    """Send one request and return its JSON response.
+
+    ``accept`` lists error statuses to return instead of raising. Raises CommandFailed for other
+    errors, and if no response arrives within about ``answer_s``.
+    """
+    try:
+        content = None if body is None else orjson.dumps(body)
+    except orjson.JSONEncodeError as error:
+        raise CommandFailed(f"this cannot be sent: {error}", exit_code=2) from None
+    asked = Request(
+        method=method,
+        path=path_in(database(), path),
+        parameters=parameters or {},
+        body=content,
+        idempotency_key=idempotency_key,
+        accept=frozenset(accept),
+        once_s=answer_s,
+        timed=False,
+    )
+    try:
+        with Client(url, **credentials(), tls=tls_for(url), timeout_s=0) as node:
+            answer = node.ask(asked)
+    except KotobaError as error:
+        raise CommandFailed(failure_line(error)) from None
+    result: dict[str, Any] = orjson.loads(answer.content)
+    return result
+
+
+def failure_line(error: KotobaError) -> str:
+    """Format an error as one line: code, detail, location and retry advice."""
+    if isinstance(error, Unreachable):
+        return _unreachable(error.url, error.why)
+    if not isinstance(error, ProblemError):
+        return str(error)
+    problem = error.problem
+    told = [mistake for mistake in problem.errors or () if mistake.why not in problem.detail]
+    where = "; ".join(f"{mistake.where}: {mistake.why}" for mistake in told[:3])
+    return (
+        f"{problem.code or 'not a kotoba response'}: {problem.detail}"
+        + (f" ({where})" if where else "")
+        + (f" (retry in {error.retry_after_s:g} s)" if error.retry_after_s else "")
+        + _advice(problem.code, problem.detail)
+    )
+
+
+def _advice(code: str, detail: str) -> str:
+    lacks_default = "access on database neo4j," in detail.lower().replace("`", "")
+    if code == "forbidden" and lacks_default and database() is None:
+        return "; choose another with --database NAME, also if that is your home database"
+    if code in ("unauthorized", "forbidden") and "user" in credentials():
+        return ""  # the hints are about keys
+    return _ADVICE.get(code, "")
+
+
+def _unreachable(url: str, why: Exception) -> str:
+    if "CERTIFICATE_VERIFY_FAILED" in str(why):
+        reason = str(why).partition("verify failed: ")[2].partition(" (_ssl")[0]
+        return f"the certificate of {url} is not trusted: {reason}; --tls-ca names its authority"
+    reason = re.sub(r"^\[Errno -?\d+\] ", "", str(why)) or type(why).__name__
+    asked = isinstance(why, httpx.TimeoutException)
+    hint = "" if asked else "; is a server running there? --url selects another one"
+    return f"cannot reach {url}: {reason.lower()}{hint}"

@@ -1,0 +1,127 @@
+"""Tells the header of a CSV file from title lines above it, and from a first row of data."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from kotoba_server.importer.formats.csv_records import Record
+from kotoba_server.importer.model.notations import NULL_MARKERS
+
+__all__ = [
+    "NO_UNIT",
+    "declares_roles",
+    "filled",
+    "has_known_name",
+    "is_units_row",
+    "looks_like_data",
+    "title_count",
+]
+
+NO_UNIT: Final = ("", "-")
+"""The cells of a row of units that are above columns without one."""
+_ROLE: Final = re.compile(r"(?i).*:(ID|START_ID|END_ID|LABEL|TYPE)\b.*|~(id|label|from|to)")
+_KNOWN_NAME: Final = re.compile(
+    r"(?i:id|name|source|target|from|to|src|dst|label|type|.*[_. ]id)|\w*[a-z]I[dD]"
+    r"|(?i:.+:(int|long|float|double|bool|boolean|string|date|datetime|localdatetime)(\[\])?)"
+)
+_NUMBER_OR_DATE: Final = re.compile(r"[+-]?\d[\d.,:/TZ +-]*")
+_YEAR: Final = re.compile(r"(19|20)\d\d")
+_PROSE: Final = re.compile(r"[,:] |\d")
+_DIGITS: Final = re.compile(r"\d+")
+
+
+def filled(fields: Sequence[str]) -> int:
+    """Count the fields that are not blank."""
+    return sum(map(bool, map(str.strip, fields)))
+
+
+def declares_roles(fields: Sequence[str]) -> bool:
+    return any(_ROLE.fullmatch(field.strip()) for field in fields)
+
+
+def has_known_name(fields: Sequence[str]) -> bool:
+    names = [field.strip() for field in fields if len(field) < 200]
+    return declares_roles(names) or any(map(_KNOWN_NAME.fullmatch, names))
+
+
+def _is_surely_header(fields: Sequence[str]) -> bool:
+    names = [field.strip().casefold() for field in fields]
+    return has_known_name(fields) and not any(map(_NUMBER_OR_DATE.fullmatch, names))
+
+
+def title_count(records: Sequence[Record]) -> int:
+    """Count the blank lines, titles and comments above the header."""
+    used = [place for place, one in enumerate(records) if one.why or filled(one.fields)]
+    for count, place in enumerate(used[:-1]):
+        below = [records[one] for one in used[count + 1 :]]
+        if not _is_title(records[place], below, is_apart=used[count + 1] > place + 1):
+            return place
+    return used[-1] if used else 0
+
+
+def _is_title(record: Record, below: Sequence[Record], *, is_apart: bool) -> bool:
+    own, fields = filled(record.fields), record.fields
+    rows = [one.fields for one in below if one.fields and not one.text.startswith("#")]
+    if not rows:
+        return False
+    width = sorted(map(len, rows))[len(rows) // 2]
+    usual = max(map(filled, rows))
+    header_follows = any(_is_surely_header(row) and filled(row) > 1 for row in rows[:10])
+    if record.text.startswith(("#", "//", "```")):  # "#,name" and "# from,to" may be headers
+        is_last = not below[0].text.startswith("#")
+        is_header = has_known_name(fields) or fields[:1] == ["#"] or " " not in record.text
+        fits = own == len(fields) == width and (width > 1 or record.text[1:2].isalpha())
+        return header_follows or not (is_last and fits and is_header)
+    if record.why:
+        return header_follows
+    if _is_surely_header(fields) and (own > 1 or " " not in record.text.strip() or width == 1):
+        return False
+    is_phrase = any(mark in record.text.strip() for mark in " :")
+    if own == 1 < usual and fields[0].strip():
+        return is_phrase or is_apart or header_follows or len(fields) > 1
+    if own < usual and fields[0].strip():
+        return header_follows or (is_apart and len(fields) != width)
+    is_plain = _is_surely_header(rows[0]) and not any(" " in name.strip() for name in rows[0])
+    if is_plain and len(fields) == width and not is_apart:  # Data such as "id,integer" may follow.
+        has_numbers = any(_NUMBER_OR_DATE.fullmatch(cell) for row in rows[1:] for cell in row)
+        is_plain = has_numbers or declares_roles(rows[0]) or bool(_PROSE.search(record.text))
+    return is_phrase and (is_plain or (header_follows and (is_apart or len(fields) != width)))
+
+
+def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:
+    """Test whether a row has only words such as ``(kg)``, each above a column of numbers."""
+    rows = [one.fields for one in below if len(one.fields) == len(fields)]
+    if len(fields) < 2 or fields[0].strip() not in NO_UNIT or not filled(fields):
+        return False
+    for place, text in enumerate(map(str.strip, fields)):
+        column = [cell for row in rows if (cell := row[place].strip())]
+        is_numeric = bool(column) and all(map(_NUMBER_OR_DATE.fullmatch, column))
+        if text not in NO_UNIT and (not is_numeric or _DIGITS.search(text) or text in NULL_MARKERS):
+            return False
+    return True
+
+
+def looks_like_data(fields: Sequence[str], below: Sequence[Record]) -> bool:
+    """Test whether a supposed header has a value like those in its column."""
+    if declares_roles(fields) or _is_surely_header(fields):
+        return False
+    rows = [one.fields for one in below if len(one.fields) == len(fields) and one.fields != fields]
+    values = {field.strip() for row in rows for field in row}
+    for place, name in enumerate(map(str.strip, fields)):
+        column = [text for row in rows if (text := row[place].strip())]
+        if not name or not column:
+            continue
+        if _YEAR.fullmatch(name):  # A table may have a column for each year.
+            is_like = all(map(_YEAR.fullmatch, column))
+        elif _NUMBER_OR_DATE.fullmatch(name):
+            is_like = all(map(_NUMBER_OR_DATE.fullmatch, column)) and not has_known_name(fields)
+        elif "@" in name[1:]:
+            is_like = all("@" in text for text in column)
+        else:
+            shape = _DIGITS.sub("0", name)
+            is_like = shape != name and all(_DIGITS.sub("0", text) == shape for text in column)
+        if is_like:
+            return True
+    return len(fields) == 2 and fields[1].strip() in values - {""}  # a bare edge list

@@ -1,0 +1,311 @@
+"""Layout detection for CSV: finds the dialect and the header in the first lines of a file.
+
+Each finding that departs from plain CSV yields a note, and an option overrides it.
+"""
+
+from __future__ import annotations
+
+import io
+import re
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import islice, takewhile
+from typing import Final
+
+from cluster_core.files.errors import Unreadable
+from kotoba_server.importer.formats.csv_headings import (
+    filled,
+    has_known_name,
+    is_units_row,
+    looks_like_data,
+    title_count,
+)
+from kotoba_server.importer.formats.csv_records import (
+    JOINS_ROWS,
+    Dialect,
+    Record,
+    RecordReader,
+    rejoined,
+)
+from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded
+from kotoba_server.importer.model.sources import Source
+
+__all__ = ["Layout", "layout_of"]
+
+_DELIMITERS: Final = ",;\t|"
+_RECORDS: Final = 200
+_SEP: Final = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
+_PERCENT_COMMENT: Final = re.compile(r"%(?: [^,;|\t]*)?\s*$")
+_SPACED_NAMES: Final = re.compile(r"(?i:id) |[a-z]\w*( +[a-z]\w*)+ *[\r\n]")
+"""A header whose spaces separate columns, unlike those in ``Full Name``."""
+_SINGLE_QUOTED: Final = re.compile(r"'[^']*'")
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    dialect: Dialect
+    header: list[str]
+    """It ends with empty names if the rows end with a delimiter."""
+    lines_before: int
+    """The number of lines before the first row."""
+    has_units: bool
+    """If true, the first row gives the units of the columns."""
+    comment: str
+    trims: bool
+    rejoins: bool
+    """If true, a comma and a space inside an overlong row are text."""
+    notes: list[str]
+
+
+def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
+    """Detect the layout from ``head``, the first lines. Raises Unreadable."""
+    options, notes = source.options, list[str]()
+    skipped = options.skip_lines or 0
+    hint = _SEP.fullmatch(head[skipped]) if head[skipped:] else None
+    skipped += hint is not None
+    if options.skip_lines is None and source.kind == "edges":  # as in the files of KONECT
+        skipped += len(list(takewhile(_PERCENT_COMMENT.match, head[skipped:])))
+    body = "".join(head[skipped:])
+    if not source.detects_delimiter:
+        delimiter = source.delimiter
+    else:
+        delimiter = hint[1] if hint else _delimiter(source, body)
+        if delimiter != source.delimiter:
+            notes.append(f"delimiter {_shown(delimiter)}")
+    dialect = _quoting(source, delimiter, body, notes)
+    records = _records(body, replace(dialect, skips_spaces=True), skipped)
+    if options.comment:
+        records = [one for one in records if not one.text.startswith(options.comment)]
+    top, header = _header(source, dialect, records, notes)
+    if not is_decoded("".join(header)) or "\0" in "".join(header):
+        raise Unreadable(f"the header is {text.why_invalid} text; give --encoding")
+    before = skipped if top is None else top.line + top.text.rstrip("\r\n").count("\n")
+    if top is None and source.header is None:  # a bare edge list, perhaps below comments
+        before = records[title_count(records)].line - 1
+    if top is not None and "".join(head[skipped : top.line - 1]).strip():
+        notes.append(f"skipped the lines above the header in line {top.line} (--skip-lines)")
+    rows = _records("".join(head[before:]), dialect, before, len(header))
+    skips, trims = _spaces(source, dialect, top, rows, notes)
+    keeps_empty = bool(dialect.quote) and options.ignore_empty_strings is False
+    dialect = replace(dialect, skips_spaces=skips, keeps_empty_strings=keeps_empty)
+    rows = _records("".join(head[before:]), dialect, before, len(header))
+    _check_quotes(rows, notes)
+    comment = _comment(source, [*head[skipped:before][:-1]], rows, len(header), notes)
+    has_units = options.skip_lines is None and bool(rows) and is_units_row(rows[0].fields, rows[1:])
+    if has_units:
+        notes.append(f"skipped the units in line {rows[0].line} (--skip-lines keeps them)")
+    return Layout(
+        dialect,
+        _padded(header, rows),
+        before,
+        has_units,
+        comment,
+        trims,
+        _rejoins(source, dialect, rows, len(header), notes),
+        notes,
+    )
+
+
+def _shown(delimiter: str) -> str:
+    return "tab" if delimiter == "\t" else repr(delimiter)
+
+
+def _records(body: str, dialect: Dialect, before: int = 0, width: int = 0) -> list[Record]:
+    lines = TextLines(io.StringIO(body, "" if body.count("\r") > 2 * body.count("\n") else "\n"))
+    lines.number = before
+    return list(islice(RecordReader(lines, dialect, width), _RECORDS))
+
+
+# Dialect
+
+
+def _delimiter(source: Source, body: str) -> str:
+    """Choose the delimiter that gives the header and most rows the same number of fields."""
+    candidates = dict.fromkeys(source.delimiter + _DELIMITERS)
+    scores = {one: _score(source, one, body) for one in candidates}
+    best = max(scores, key=scores.__getitem__)
+    if scores[best][1]:
+        return best
+    fit, width = _score(source, " ", body)
+    is_plain_text = not re.search(r"(?i)\.[ct]sv", source.path.name)
+    is_table = source.kind == "edges" or (is_plain_text and fit == 1 and _SPACED_NAMES.match(body))
+    return " " if width and is_table else source.delimiter
+
+
+def _score(source: Source, delimiter: str, body: str) -> tuple[float, int]:
+    if delimiter not in body and body.strip():
+        return 0, 0
+    quote = source.options.quote
+    dialect = Dialect(delimiter, '"' if quote is None else quote, skips_spaces=True)
+    records = _records(body, dialect)
+    if source.header is not None:
+        width, below = len(_given_header(source.header, dialect)), records
+    else:
+        titles = 0 if source.options.skip_lines is not None else title_count(records)
+        width, below = len(records[titles].fields) if records else 0, records[titles + 1 :]
+    rows = [one.fields for one in below if filled(one.fields) and not one.text.startswith("#")]
+    fitting = sum(len(row) >= width and not filled(row[width:]) for row in rows)
+    return (round((fitting + 1) / (len(rows) + 1), 1), width) if width > 1 else (0, 0)
+
+
+def _quoting(source: Source, delimiter: str, body: str, notes: list[str]) -> Dialect:
+    options = source.options
+    dialect = Dialect(
+        delimiter,
+        '"' if options.quote is None else options.quote,
+        multiline=options.multiline,
+        backslash_escapes=bool(options.backslash_escapes),
+    )
+    if options.quote is None:
+        first = dialect.split(body.lstrip().partition("\n")[0])
+        if all(_SINGLE_QUOTED.fullmatch(field.strip()) for field in first):
+            notes.append("single quotes (--quote)")
+            dialect = replace(dialect, quote="'")
+    if options.backslash_escapes is None and dialect.quote == '"' and '\\"' in body:
+        escaping = replace(dialect, backslash_escapes=True)
+        plain, escaped = (
+            sum(bool(record.why) for record in _records(body, one)) for one in (dialect, escaping)
+        )
+        if escaped < plain:
+            notes.append("a backslash escapes quotes (--no-legacy-style-quoting)")
+            dialect = escaping
+    return replace(dialect, has_literal_quotes=delimiter == "\t" and options.quote is None)
+
+
+def _check_quotes(rows: Sequence[Record], notes: list[str]) -> None:
+    for record in rows:
+        if record.why == JOINS_ROWS:
+            raise Unreadable(f"line {record.line}: {JOINS_ROWS}")
+    if literal := next((record for record in rows if record.is_literal), None):
+        notes.append(f"stray quotes are text, as in line {literal.line} (--quote none for all)")
+
+
+def _spaces(
+    source: Source, dialect: Dialect, top: Record | None, rows: Sequence[Record], notes: list[str]
+) -> tuple[bool, bool]:
+    """Return whether to remove the spaces after a delimiter, and whether all around a value."""
+    if source.options.trim is not None:
+        return source.options.trim, source.options.trim
+    names = _records(top.text, dialect)[0].fields if top else []
+    later = [field for one in rows for field in dialect.split(one.text)[1:] if field]
+    quoted = any(dialect.quote and dialect.quote in one.text for one in rows)
+    spaced = sum(field.startswith(" ") for field in later)
+    if len(names) > 1 and all(name.endswith(" ") for name in names[:-1]):
+        notes.append("removed spaces around values (--no-trim-strings)")
+        return True, True
+    is_usual = spaced == len(later) if quoted else 2 * spaced > len(later)
+    if spaced and (is_usual or any(name.startswith(" ") for name in names[1:])):
+        notes.append("removed spaces after the delimiter (--no-trim-strings)")
+        return True, False
+    for one in (one for one in rows if len(one.fields) == len(names)):
+        if filled([f for f in one.fields if f != f.strip(" ") and f'"{f}"' not in one.text]):
+            notes.append(f"kept spaces around a value in line {one.line} (--trim-strings)")
+            break
+    return dialect.delimiter == " ", False
+
+
+def _rejoins(
+    source: Source, dialect: Dialect, rows: Sequence[Record], width: int, notes: list[str]
+) -> bool:
+    """Detect a writer that does not quote text such as ``12, High Street``."""
+    options = source.options
+    if dialect.delimiter != "," or options.quote is not None or options.ignore_extra_columns:
+        return False
+    for one in rows:
+        if len(one.fields) > width == len(rejoined(one.fields, width)):
+            notes.append(
+                f"unquoted ', ' is text, as in line {one.line} (--quote '\"' fails such rows)"
+            )
+            return True
+    return False
+
+
+# Header
+
+
+def _header(
+    source: Source, dialect: Dialect, records: Sequence[Record], notes: list[str]
+) -> tuple[Record | None, list[str]]:
+    if source.header is not None:
+        return None, _given_header(source.header, dialect)
+    if not any(record.why or filled(record.fields) for record in records):
+        raise Unreadable("the file has no header; it is empty")
+    is_told = source.options.skip_lines is not None
+    titles = 0 if is_told else title_count(records)
+    top, rows = records[titles], records[titles + 1 :]
+    if top.why:
+        raise Unreadable(f"the header in line {top.line}: {top.why}; see --quote and --delimiter")
+    header = top.fields
+    is_mapped = any(name.strip() in source.columns for name in header)
+    if not is_told and not is_mapped and looks_like_data(header, rows):
+        if source.kind == "edges" and _is_bare_edge_list(records[: titles + 1]):
+            notes.append("no header, so the columns are source and target (--edge-header)")
+            return None, ["source", "target"]
+        names = "source,target" if source.kind == "edges" else "id,name"
+        raise Unreadable(
+            f"line {top.line} looks like data, not like a header: {top.text.strip()[:60]!r}; name "
+            f"the columns, as in --{source.kind[:-1]}-header {names}, or give --skip-lines "
+            f"{top.line - 1} if it is the header"
+        )
+    if len(header) == 1 and not source.columns:
+        _check_only_column(source, dialect, header[0])
+    first = header[0].removeprefix("# ")
+    is_comment_mark = has_known_name([first]) or (first and " " not in first)  # not "# of items"
+    return top, [first, *header[1:]] if is_comment_mark else header
+
+
+def _is_bare_edge_list(records: Sequence[Record]) -> bool:
+    """Test whether the last record is a pair of numbers, with only comments above it."""
+    *above, first = records
+    is_pair = filled(first.fields) == filled(first.fields[:2]) == 2
+    is_first = all(record.text.startswith("#") or not filled(record.fields) for record in above)
+    return is_pair and is_first and all(field.strip().isdecimal() for field in first.fields[:2])
+
+
+def _given_header(text: str, dialect: Dialect) -> list[str]:
+    """Split ``--node-header``, which may use commas whatever the file's delimiter."""
+    own = replace(dialect, delimiter=dialect.delimiter if dialect.delimiter in text else ",")
+    if own.delimiter == " " and "," in text:
+        own = replace(own, delimiter=",")
+    records = _records(text, own)
+    if not records or records[0].why:
+        raise Unreadable(f"the given header {text[:60]!r} is not valid CSV")
+    return records[0].fields
+
+
+def _check_only_column(source: Source, dialect: Dialect, name: str) -> None:
+    for other in _DELIMITERS:
+        if other in name and other != dialect.delimiter:
+            raise Unreadable(f"its only column is {name[:40]!r}; use --delimiter {_shown(other)}")
+        if other in name and source.detects_delimiter and " " not in name:
+            raise Unreadable(
+                f"whole lines are in quotes, so its only column is {name[:40]!r}; save it with one "
+                f"value in each cell, or confirm with --delimiter {_shown(other)}"
+            )
+
+
+def _padded(header: list[str], rows: Sequence[Record]) -> list[str]:
+    """Add unnamed columns if most rows end with more delimiters than the header."""
+    widths = Counter(len(one.fields) for one in rows if filled(one.fields))
+    width = max(widths, key=lambda one: (widths[one], -one), default=0)
+    if any(filled(one.fields[len(header) :]) for one in rows if len(one.fields) == width):
+        return header
+    return header + [""] * (width - len(header))
+
+
+def _comment(
+    source: Source, above: Sequence[str], rows: Sequence[Record], width: int, notes: list[str]
+) -> str:
+    """Return the prefix of comment lines. ``#1`` and ``#ff0000`` are values."""
+    if source.options.comment is not None:
+        return source.options.comment
+    marked = [one for one in rows if one.text.startswith("#")]
+    odd = [one for one in marked if len(one.fields) != width or filled(one.fields) == 1 < width]
+    if not odd and not (marked and any(line.startswith("#") for line in above)):
+        return ""
+    prefix = "#" if len(odd) == len(marked) else "# "
+    if not any(one.text.startswith(prefix) for one in marked):
+        return ""
+    notes.append(f"skipped lines that begin with {prefix!r} (--comment none)")
+    return prefix

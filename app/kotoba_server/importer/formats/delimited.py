@@ -1,0 +1,159 @@
+"""CSV and other delimited text.
+
+A block of lines is parsed at once if each is an ordinary row, and otherwise record by record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from itertools import groupby
+from typing import Final, NamedTuple
+
+from cluster_core.files.errors import Unreadable
+from cluster_core.files.unpacking import Stream
+from kotoba_server.importer.formats import apoc_csv
+from kotoba_server.importer.formats.csv_footers import TOTAL_LABELS, is_subtotal, last_row_line
+from kotoba_server.importer.formats.csv_headings import filled
+from kotoba_server.importer.formats.csv_layout import Layout, layout_of
+from kotoba_server.importer.formats.csv_records import Record, RecordReader, rejoined
+from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded, text_file
+from kotoba_server.importer.model.content import Batch, Cells, Table
+from kotoba_server.importer.model.rows import BadRow
+from kotoba_server.importer.model.sources import Source
+
+__all__ = ["holds_both", "read"]
+
+_HEAD_LINES: Final = 1_000
+_HEAD_BYTES: Final = 256 << 10
+
+
+def read(source: Source, raw: Stream) -> Table:
+    text = text_file(source)
+    lines = text.lines(raw)
+    layout = _layout(source, text, lines)
+    if source.options.skip_footer is None:
+        last, notes = last_row_line(text, layout, partial(_cells_until, source, text, layout))
+    else:
+        last, notes = text.line_count - source.options.skip_footer, []
+    batches = _Body(source, text, layout, lines).batches(last)
+    table = Table(layout.header, batches, is_text=True, notes=[*text.notes, *layout.notes, *notes])
+    return apoc_csv.part_of(source, table) if apoc_csv.is_export(table.header) else table
+
+
+def holds_both(source: Source, raw: Stream) -> bool:
+    text = text_file(source)
+    try:
+        return apoc_csv.is_export(_layout(source, text, text.lines(raw)).header)
+    except Unreadable:  # Reading reports it, for the kind that the user named.
+        return False
+
+
+def _layout(source: Source, text: TextFile, lines: TextLines) -> Layout:
+    head: list[str] = []
+    skipped = source.options.skip_lines or 0
+    while (
+        len(head) <= skipped + 2
+        or (len(head) < skipped + _HEAD_LINES and lines.offset < _HEAD_BYTES)
+    ) and (line := lines.take()):
+        head.append(line)
+    lines.put_back(head)
+    return layout_of(source, text, head)
+
+
+def _cells_until(source: Source, text: TextFile, layout: Layout, last: int) -> Iterator[Cells]:
+    with source.path.open("rb") as raw:
+        batches = _Body(source, text, layout, text.lines(raw)).batches(last)
+        yield from (batch for batch in batches if isinstance(batch, Cells))
+
+
+class _Row(NamedTuple):
+    line: int
+    fields: list[str]
+    end: int
+
+
+class _Body:
+    """The rows below the header."""
+
+    def __init__(self, source: Source, text: TextFile, layout: Layout, lines: TextLines) -> None:
+        self._options = source.options
+        self._text = text
+        self._layout = layout
+        self._lines = lines
+        self._width = len(layout.header)
+        self._names = [name.strip() for name in layout.header]
+        while len(self._names) > 1 and not self._names[-1]:
+            self._names.pop()
+        self._records = RecordReader(lines, layout.dialect, self._width)
+        self._unusual = {"", self._names[0], "\ufeff" + self._names[0], *TOTAL_LABELS}
+        """First fields of the rows that may be blank, a repeated header or totals."""
+
+    def batches(self, last: int) -> Iterator[Cells | Batch]:
+        lines = self._lines
+        for _ in range(self._layout.lines_before):
+            lines.take()
+        if self._layout.has_units:
+            self._records.read()
+            yield Batch([], [lines.offset])
+        while lines.number < last and (ahead := lines.ahead()):
+            first, until = lines.number + 1, lines.number + len(ahead)
+            if until <= last and self._records.is_settled and (columns := self._by_columns(ahead)):
+                yield Cells(range(first, until + 1), columns, lines.take_ahead())
+                continue
+            for is_row, run in groupby(self._singly(min(until, last)), lambda x: type(x) is _Row):
+                if is_row:
+                    numbers, rows, ends = zip(*run, strict=True)
+                    yield Cells(numbers, self._trimmed(list(zip(*rows, strict=True))), ends)
+                else:
+                    yield from (one for one in run if isinstance(one, Batch))
+
+    def _by_columns(self, ahead: Sequence[str]) -> Sequence[Sequence[str]] | None:
+        """Parse lines together. Returns None unless each is one ordinary row."""
+        dialect, comment, text = self._layout.dialect, self._layout.comment, "".join(ahead)
+        if not is_decoded(text) or (comment and comment in text):
+            return None
+        if dialect.keeps_empty_strings and dialect.quote * 2 in text:
+            return None
+        if (columns := dialect.columns(ahead, self._width)) is None:
+            return None
+        is_usual = self._unusual.isdisjoint(map(str.strip, columns[0]))
+        return self._trimmed(columns) if is_usual else None
+
+    def _trimmed(self, columns: Sequence[Sequence[str]]) -> Sequence[Sequence[str]]:
+        if not self._layout.trims:
+            return columns
+        return [[cell and cell.strip() for cell in column] for column in columns]
+
+    def _singly(self, until: int) -> Iterator[_Row | Batch]:
+        lines, comment = self._lines, self._layout.comment
+        while lines.number < until:
+            if comment and lines.ahead() and lines.ahead()[0].startswith(comment):
+                lines.take()
+                yield Batch([], [lines.offset])
+            elif (record := self._records.read()) is None:
+                return
+            elif record.text.strip("\r\n"):
+                yield self._checked(record)
+
+    def _checked(self, record: Record) -> _Row | Batch:
+        fields, end = record.fields, self._lines.offset
+        why = record.why if is_decoded(record.text) else self._text.why_invalid
+        if not why and fields[0].strip() in self._unusual:
+            names = [field.strip().removeprefix("\ufeff") for field in fields[: len(self._names)]]
+            if not filled(fields) or (names == self._names and len(names) > 1):
+                return Batch([], [end])
+            if self._options.skip_footer != 0 and is_subtotal(fields):
+                why = "looks like a row of totals; --skip-footer 0 imports it"
+        if len(fields) != self._width and not why:
+            if self._layout.rejoins:
+                fields = rejoined(fields, self._width)
+            if self._options.ignore_extra_columns:
+                fields = fields[: self._width]
+            if len(self._names) <= len(fields) <= self._width:
+                fields = fields + [""] * (self._width - len(fields))
+            else:
+                why = f"has {len(fields)} fields, the header has {len(self._names)}"
+                if self._lines.number > record.line:
+                    why += f"; a quote continues it to line {self._lines.number}"
+        return Batch([BadRow(record.line, why)], [end]) if why else _Row(record.line, fields, end)

@@ -1,0 +1,33 @@
+"""NDJSON: one JSON object on each line."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cluster_core.files.unpacking import Stream
+from kotoba_server.connection.json_input import BadJson, read_json
+from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded, text_file
+from kotoba_server.importer.model.content import Document, Documents
+from kotoba_server.importer.model.rows import BadRow
+from kotoba_server.importer.model.sources import Source
+
+__all__ = ["read"]
+
+
+def read(source: Source, raw: Stream) -> Documents:
+    file = text_file(source)
+    return Documents(_documents(file, file.lines(raw)), file.notes)
+
+
+def _documents(file: TextFile, lines: TextLines) -> Iterator[Document]:
+    while block := list(lines.ahead()):
+        first = lines.number + 1
+        for line, (text, end) in enumerate(zip(block, lines.take_ahead(), strict=True), first):
+            if not is_decoded(text):
+                yield Document(line, BadRow(line, file.why_invalid), end)
+            elif not text.isspace():
+                try:
+                    value = read_json(text.removeprefix("\ufeff"))  # Joined files have a BOM each.
+                except BadJson as error:
+                    value = BadRow(line, str(error))
+                yield Document(line, value, end)

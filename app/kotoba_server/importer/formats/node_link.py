@@ -1,0 +1,182 @@
+"""The node-link form of JSON, as NetworkX, D3, Cytoscape and graphology write it.
+
+No standard says how an edge names its ends: by a key of the nodes, or by their position in the
+array. So the ends are compared with each key and with the positions, and the best fit is chosen.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Any, Final
+
+import orjson
+
+from cluster_core.files.errors import Unreadable
+from kotoba_server.importer.formats.graph_rows import GraphRows
+from kotoba_server.importer.model.content import Batch, Document
+from kotoba_server.importer.model.rows import BadRow, Row
+from kotoba_server.importer.model.sources import Kind, Source
+
+__all__ = ["find_id_key", "node_link_batches"]
+
+_END_KEYS: Final = (
+    *(("source", "target"), ("from", "to"), ("Source", "Target"), ("From", "To")),
+    ("src", "dst"),
+)
+_WRAPPERS: Final = ("data", "attributes")
+"""Cytoscape and graphology keep the properties in an object under this key."""
+_ID_LIKE: Final = re.compile(
+    r"(?i:(.*[\W_]|node|vertex|u{1,2})?(id|key)|name|index|node)|.*[a-z]I[dD]"
+)
+_ENDS_MAX: Final = 2_000
+"""The distinct ends that are compared with the nodes."""
+_KEYS_MAX: Final = 100
+
+_Fit = dict[str, int]
+"""For each end that names a node, the position of that node."""
+
+
+def node_link_batches(
+    source: Source, documents: Iterator[Document], id_key: str | None
+) -> Iterator[Batch]:
+    """Build the rows. Without ``id_key``, a node's name is its position."""
+    rows = GraphRows(source, "node-link")
+    for position, (line, value, end) in enumerate(documents):
+        row: Row
+        if not isinstance(value, dict):
+            row = value if isinstance(value, BadRow) else BadRow(line, "not an object")
+        elif source.kind == "edges":
+            row = _edge(rows, line, _unwrapped(value))
+        else:
+            row = _node(rows, line, position, id_key, _unwrapped(value))
+        yield Batch([row], [end])
+
+
+def _unwrapped(fields: dict[str, Any]) -> dict[str, Any]:
+    for key in _WRAPPERS:
+        if isinstance(inner := fields.get(key), dict) and "/" not in inner:
+            outer = {name: value for name, value in fields.items() if name != key}
+            if isinstance(place := outer.get("position"), dict):
+                del outer["position"]
+                outer |= place
+            return inner | outer | (inner if key == "data" else {})
+    return fields
+
+
+def _node(
+    rows: GraphRows, line: int, position: int, key: str | None, fields: dict[str, Any]
+) -> Row:
+    if (name := position if key is None else fields.get(key)) is None:
+        return BadRow(line, f"the node has no {key}")
+    labels = fields.get("labels")
+    if isinstance(labels, list) and all(isinstance(label, str) for label in labels):
+        return rows.node(line, _name(name), fields.pop("labels"), fields)
+    return rows.node(line, _name(name), [], fields)
+
+
+def _edge(rows: GraphRows, line: int, fields: dict[str, Any]) -> Row:
+    if ends := _pop_ends(fields):
+        return rows.edge(line, ends[0], ends[1], "", fields)
+    return BadRow(line, "the edge needs a source and a target")
+
+
+def _pop_ends(fields: dict[str, Any]) -> list[str]:
+    """Remove and return the names of both ends, or of none."""
+    keys = next((pair for pair in _END_KEYS if pair[0] in fields), ())
+    ends = [fields.pop(key, None) for key in keys]
+    # A D3 simulation replaces each end with its node.
+    ends = [end.get("id", end.get("index", end)) if isinstance(end, dict) else end for end in ends]
+    return [] if None in ends else list(map(_name, ends))
+
+
+def _name(id: Any) -> str:
+    """Convert an id to a name. NetworkX writes a tuple as a list."""
+    if isinstance(id, float) and id.is_integer():
+        return str(int(id))
+    return id if isinstance(id, str) else orjson.dumps(id).decode()
+
+
+# Finding the id
+
+
+def find_id_key(
+    documents: Callable[[Kind], Iterator[Document]], declared: Mapping[str, bool]
+) -> str | None:
+    """Return the key of the nodes that the edges refer to, or None for their positions.
+
+    ``declared`` says of each key in ``--map`` whether it is the id. Raises Unreadable if several
+    choices fit, and would connect different nodes.
+    """
+    first = next(_objects(documents("nodes")), (0, {}))[1]
+    default = next((key for key in (*filter(declared.get, declared), "id") if key in first), None)
+    ends = _sampled_ends(
+        documents("edges") if default is None else islice(documents("edges"), _ENDS_MAX)
+    )
+    fits = _fits(documents("nodes"), ends, default)
+    best = max(map(len, fits.values()), default=0)
+    if default is not None and len(fits[default]) * (2 if declared.get(default) else 1) >= best:
+        return default
+    if 2 * best <= len(ends):
+        return default
+    excluded = {key for key, is_id in declared.items() if not is_id}
+    keys = [key for key, fit in fits.items() if len(fit) == best]
+    if None in keys:  # Any numbers may look like positions by chance.
+        keys = [
+            None,
+            *(key for key in keys if key and _ID_LIKE.fullmatch(key) and key not in excluded),
+        ]
+    else:
+        keys = [key for key in keys if key and _ID_LIKE.fullmatch(key)] or keys
+    if default is not None and fits[default] and default not in declared:
+        keys.append(default)  # An end may lack its node.
+    chosen, *others = keys
+    for other in others:
+        if other is not None and fits[other] != fits[chosen]:
+            raise Unreadable(_ambiguity(chosen, other))
+    return chosen
+
+
+def _ambiguity(first: str | None, second: str) -> str:
+    by_first = f"{first}={first}:ID" if first else f"{second}={second}"
+    what = repr(first) if first else "position"
+    return (
+        f"its edges may refer to the nodes by {second!r} or by {what}; add "
+        f"--map '{second}={second}:ID' for {second!r}, or --map '{by_first}' for {what}"
+    )
+
+
+def _objects(documents: Iterable[Document]) -> Iterator[tuple[int, dict[str, Any]]]:
+    for position, document in enumerate(documents):
+        if isinstance(document.value, dict):
+            yield position, _unwrapped(document.value)
+
+
+def _sampled_ends(edges: Iterable[Document]) -> set[str]:
+    """Return the first ends, and the extremes, which tell ids from 1 from positions from 0."""
+    ends: set[str] = set()
+    extremes: list[tuple[int, str]] = []
+    for _, fields in _objects(edges):
+        names = _pop_ends(fields)
+        if len(ends) < _ENDS_MAX:
+            ends.update(names)
+        elif names:
+            ordered = sorted([*extremes, *((len(name), name) for name in names)])
+            extremes = [ordered[0], ordered[-1]]
+    return ends | {name for _, name in extremes}
+
+
+def _fits(nodes: Iterable[Document], ends: set[str], default: str | None) -> dict[str | None, _Fit]:
+    """Match the ends with the positions and with each key, until ``default`` has them all."""
+    fits: dict[str | None, _Fit] = defaultdict(dict)
+    repeating: set[str | None] = set()
+    for position, fields in _objects(nodes):
+        for key, value in [(None, position), *islice(fields.items(), _KEYS_MAX)]:
+            is_end = (name := _name(value)) in ends and (key in fits or len(fits) < _KEYS_MAX)
+            if is_end and fits[key].setdefault(name, position) != position:
+                repeating.add(key)
+        if default is not None and len(fits[default]) == len(ends):
+            break
+    return {key: fit for key, fit in fits.items() if key not in repeating or key == default}

@@ -1,0 +1,76 @@
+"""Parquet files, read in batches through a small buffer for each column."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+import pyarrow.parquet as pq
+
+from cluster_core.files.unpacking import Stream
+from kotoba_server.importer.formats.arrow_tables import (
+    BATCH_ROWS,
+    require_plausible,
+    table_of,
+    translated_errors,
+)
+from kotoba_server.importer.formats.arrow_values import expanded_bytes
+from kotoba_server.importer.formats.typed_cells import require_no_gzip
+from kotoba_server.importer.model.content import Table
+from kotoba_server.importer.model.sources import Source
+
+__all__ = ["read"]
+
+_BUFFER_BYTES: Final = 64 << 10
+_BATCH_BYTES: Final = 4 << 20
+_VALUE_BYTES: Final = 4
+"""The least memory of a decoded value, however well runs of it compress."""
+
+
+def read(source: Source, raw: Stream) -> Table:
+    require_no_gzip(raw, "Parquet")
+    with translated_errors("Parquet"):
+        metadata = pq.read_metadata(raw)
+        content_bytes = sum(
+            max(chunk.total_uncompressed_size, _VALUE_BYTES * chunk.num_values)
+            for chunk in _chunks(metadata)
+        )
+        require_plausible(source, content_bytes)
+        file = pq.ParquetFile(
+            raw,
+            metadata=metadata,
+            read_dictionary=list({c.path_in_schema for c in _chunks(metadata) if _repeats(c)}),
+            buffer_size=_BUFFER_BYTES,
+            pre_buffer=False,
+            coerce_int96_timestamp_unit="us",  # Nanoseconds overflow after the year 2262.
+            page_checksum_verification=True,
+        )
+        batch_rows = _BATCH_BYTES * metadata.num_rows // max(content_bytes, 1)
+        batches = _batches(source, file, min(max(batch_rows, 1), BATCH_ROWS))
+        return table_of(source, file.schema_arrow, batches, lambda: metadata.num_rows)
+
+
+def _chunks(metadata: Any) -> Iterator[Any]:
+    for number in range(metadata.num_row_groups):
+        yield from map(metadata.row_group(number).column, range(metadata.num_columns))
+
+
+def _repeats(chunk: Any) -> bool:
+    """Recognize a few strings that repeat. Decoded, a batch of them might be huge."""
+    if chunk.physical_type != "BYTE_ARRAY" or not chunk.has_dictionary_page:
+        return False
+    if "." in chunk.path_in_schema:  # pyarrow cannot read nested dictionaries in batches.
+        return False
+    dictionary_bytes = chunk.data_page_offset - chunk.dictionary_page_offset
+    return bool(chunk.total_compressed_size - dictionary_bytes < chunk.num_values)
+
+
+def _batches(source: Source, file: Any, batch_rows: int) -> Iterator[Any]:
+    with translated_errors("Parquet"):
+        for group in range(file.num_row_groups):
+            batches = file.iter_batches(batch_rows, row_groups=[group], use_threads=False)
+            for number, batch in enumerate(batches):
+                if group == number == 0:  # The metadata does not show how far dictionaries expand.
+                    row_bytes = sum(map(expanded_bytes, batch.columns)) / max(batch.num_rows, 1)
+                    require_plausible(source, row_bytes * file.metadata.num_rows)
+                yield batch

@@ -1,0 +1,405 @@
+"""Header fields: the role of a column, and the type of its values.
+
+A field is ``name:type``, as in ``neo4j-admin import``; docs/use/csv.md lists the forms::
+
+    personId:ID(person)  name  age:int  tags:string[]  :LABEL
+    :START_ID(person)  :END_ID(person)  since:int  :TYPE
+
+``name:escaped`` is a string without its leading apostrophe, which protects it in spreadsheets.
+``name:json`` is any value, as in the HTTP API; its name too may be a JSON string.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from base64 import b64decode, b64encode
+from binascii import Error as Base64Error
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from functools import partial
+from typing import Any, Final, Literal
+
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.model.cid import parse_any_cid
+from cluster_core.graph.model.spatial import Point, system_named
+from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
+from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
+from kotoba_server.connection.json_input import BadJson, read_json
+from kotoba_server.importer.model.notations import (
+    BOOLEANS,
+    NULL_MARKERS,
+    Notation,
+    date_readings,
+    formatted_date,
+    iso_time,
+    number_readings,
+)
+
+__all__ = [
+    "EMPTY_STRING",
+    "PANDAS_INDEX",
+    "BadColumn",
+    "BadValue",
+    "Column",
+    "Role",
+    "name_in",
+    "parse_column",
+    "value_of",
+    "values_of",
+]
+
+Role = Literal["property", "id", "label", "start", "end", "type", "ignore", "blank"]
+"""A blank column has no name, and must have no values."""
+
+PANDAS_INDEX: Final = re.compile(r"__index_level_(\d+)__")
+"""The name, in Parquet and Arrow, of an unnamed pandas index. A typed header is not one."""
+
+_ROLES: Final[dict[str, Role]] = {
+    "ID": "id",
+    "LABEL": "label",
+    "START_ID": "start",
+    "END_ID": "end",
+    "TYPE": "type",
+    "IGNORE": "ignore",
+}
+_WITH_SPACE: Final = frozenset({"id", "start", "end"})
+_ALIASES: Final = {
+    "long": "int",
+    "integer": "int",
+    "short": "int",
+    "byte": "int",
+    "double": "float",
+    "boolean": "bool",
+    "char": "string",
+}
+_UNKNOWN_NOTATION: Final = Notation()
+_ROUNDED_FROM: Final = 10**11
+_MIDNIGHT: Final = re.compile(r"T00:00(:00([.,]0+)?)?$")
+_SAFE_DIGITS: Final = 18
+"""Any number with this many digits fits in 64 bits."""
+_FIELD: Final = re.compile(r"(?P<kind>[A-Za-z_]+)(?:\((?P<space>[^()]*)\))?(?P<list>\[\])?")
+_OPTIONS: Final = re.compile(
+    r"(:[A-Za-z_]+(?:\([^()]*\))?(?:\[\])?) ?(\{[^{}]*\})(?=(?:\([^()]*\)|\[\])?$)"
+)
+_GREMLIN: Final[dict[str, Role]] = {"~id": "id", "~label": "label", "~from": "start", "~to": "end"}
+_CARDINALITIES: Final = (None, "single", "set")
+"""The qualifiers that Gremlin CSV allows in parentheses after a type."""
+_HAS_ZONE: Final = re.compile(r"(?:Z|\]|:\d\d(?:[.,]\d+)?[+-][\d:]+)$")
+_POINT_TEXT: Final = re.compile(r"(?i)\{([^{}]*)\}|point\(\s*\{([^{}]*)\}\s*\)")
+_POINT_KEYS: Final = frozenset({"x", "y", "z", "longitude", "latitude", "height", "crs", "srid"})
+
+
+class _EmptyString(str):
+    __slots__ = ()
+
+
+EMPTY_STRING: Final[str] = _EmptyString()
+"""A field that is the empty string, not a missing value."""
+
+
+class BadColumn(Exception):
+    """A header field is invalid."""
+
+
+class BadValue(Exception):
+    """A field does not match its column's type."""
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """The role and type of a column. ``name`` is the property's name, if it yields one."""
+
+    role: Role
+    name: str | None = None
+    kind: str | None = None
+    """The type of each value. None means a string, or the JSON value's own type."""
+    is_list: bool = False
+    space: str = ""
+    crs: str = ""
+    """The coordinate reference system of points that state none."""
+    zone: str = ""
+    """The time zone of times that state none."""
+    label: str = ""
+    """A label that an id column gives to every node."""
+    notation: Notation = _UNKNOWN_NOTATION
+
+
+def name_in(text: str) -> str:
+    """Return the part of a header field before its type, or "" if it has no type."""
+    return _OPTIONS.sub(r"\1", text.strip()).rpartition(":")[0].rstrip()
+
+
+def parse_column(text: str) -> Column:
+    """Parse one field of a header. Raises BadColumn."""
+    if options := _OPTIONS.search(text.strip()):
+        return _with_options(parse_column(_OPTIONS.sub(r"\1", text.strip())), text, options[2])
+    if text.strip() in _GREMLIN:
+        return Column(_GREMLIN[text.strip()])
+    name, colon, rest = (part.strip() for part in text.rpartition(":"))
+    if not colon:
+        if not rest:
+            raise BadColumn("a column has no name; give it one, or use :IGNORE")
+        return Column("property", rest)
+    found = _FIELD.fullmatch(rest)
+    if found is None:
+        raise _unknown(text, rest)
+    kind, space, is_list = found["kind"], found["space"], bool(found["list"])
+    role = _ROLES.get(kind.upper())
+    if role is not None and not is_list:
+        if space is not None and role not in _WITH_SPACE:
+            raise BadColumn(f"{text!r}: only :ID, :START_ID and :END_ID have a space")
+        return Column(role, name or None, space=space or "")
+    kind = _ALIASES.get(kind.lower(), kind.lower())
+    if kind not in _CONVERSIONS or space not in _CARDINALITIES:
+        raise _unknown(text, rest)
+    if not name:
+        raise BadColumn(f"{text!r} has a type but no name")
+    if kind == "json" and name.startswith('"'):
+        try:
+            name = read_json(name)
+        except BadJson as error:
+            raise BadColumn(f"{text!r}: {error}") from None
+    return Column("property", name, kind, is_list)
+
+
+def _with_options(column: Column, text: str, options: str) -> Column:
+    """Apply ``neo4j-admin import``'s options in braces, such as ``{label:Person, id-type:int}``."""
+    try:
+        for entry in options[1:-1].split(","):
+            key, _, value = (part.strip().strip("'\"") for part in entry.partition(":"))
+            column = _with_option(column, key.lower(), value)
+    except ValueError as error:
+        raise BadColumn(f"{text!r}: {error}") from None
+    return column
+
+
+def _with_option(column: Column, key: str, value: str) -> Column:
+    kind = _ALIASES.get(value.lower(), value.lower())
+    if key == "crs" and column.kind == "point":
+        return replace(column, crs=system_named(value.lower()).name)
+    if key == "timezone" and column.kind in ("time", "datetime"):
+        from_text("datetime", "2000-01-01T00:00" + (value if value[:1] in "+-" else f"[{value}]"))
+        return replace(column, zone=value)
+    if key == "id-type" and column.role in _WITH_SPACE and kind in _CONVERSIONS:
+        return replace(column, kind=kind)
+    if key == "label" and column.role in _WITH_SPACE:
+        return replace(column, label=value if column.role == "id" else "")
+    raise ValueError(
+        "the options are crs for a point, timezone for a time or datetime, and label and id-type "
+        "for :ID"
+    )
+
+
+def _unknown(text: str, rest: str) -> BadColumn:
+    kinds = ", ".join(_CONVERSIONS)
+    return BadColumn(
+        f"{text!r}: {rest!r} is not a type; the types are {kinds}, each also with [], and :ID, "
+        ":LABEL, :START_ID, :END_ID, :TYPE, :IGNORE"
+    )
+
+
+# Values
+
+
+def _int(text: str, decimal: str | None = None) -> int:
+    if len(text) <= _SAFE_DIGITS and text.isdecimal() and text.isascii():
+        return int(text)
+    standard = _standard_number(text, decimal)
+    number = Decimal(standard or "NaN")
+    # A spreadsheet shortens a long number to the likes of 1.23457E+17.
+    is_rounded = "e" in standard.lower() and abs(number) >= _ROUNDED_FROM
+    if standard and not is_rounded and INT_MIN <= number <= INT_MAX and number == int(number):
+        return int(number)
+    raise BadValue(f"{text[:80]!r} is not a 64-bit integer")
+
+
+def _float(text: str, decimal: str | None = None) -> float:
+    try:
+        number = float(_standard_number(text, decimal) if decimal == "," else text)
+    except ValueError:
+        number = float(_standard_number(text, decimal) or "nan")
+    if not math.isfinite(number) or "_" in text:
+        raise BadValue(f"{text[:80]!r} is not a finite number")
+    return number
+
+
+def _standard_number(text: str, decimal: str | None) -> str:
+    """Return a number in standard notation, or "" if the text is none."""
+    readings = number_readings(text)
+    if decimal is not None:
+        return readings.get(decimal, "")
+    if len(set(readings.values())) > 1:
+        raise BadValue(f"{text!r} may have a decimal or a thousands separator; give --decimal")
+    return next(iter(readings.values()), "")
+
+
+def _bool(text: str) -> bool:
+    known = BOOLEANS.get(text.lower())
+    if known is None:
+        raise BadValue(f"{text[:80]!r} is neither true nor false")
+    return known
+
+
+def _string(text: str) -> str:
+    return text
+
+
+def _bytes(text: str) -> dict[str, Any]:
+    try:
+        raw = b64decode(text + "=" * (-len(text) % 4), validate=True)
+    except (Base64Error, ValueError):
+        raise BadValue(f"{text[:80]!r} is not base64") from None
+    return {"/": {"bytes": b64encode(raw).decode().rstrip("=")}}
+
+
+def _json(text: str) -> Any:
+    try:
+        return read_json(text)
+    except BadJson as error:
+        raise BadValue(f"{text[:80]!r}: {error}") from None
+
+
+def _link(text: str) -> dict[str, str]:
+    try:
+        parse_any_cid(text)
+    except InvalidRequest:
+        raise BadValue(f"{text[:80]!r} is not a CID") from None
+    return {"/": text}
+
+
+def _temporal(kind: str, text: str) -> dict[str, Any]:
+    try:
+        return {"/": {kind: str(from_text(kind, text))}}
+    except ValueError as error:
+        raise BadValue(str(error)) from None
+
+
+def _temporal_in(column: Column, kind: str, text: str) -> dict[str, Any]:
+    """Convert a temporal value in ISO 8601, or in another notation."""
+    if column.notation.date_format is None and not column.zone:
+        with suppress(BadValue):
+            return _temporal(kind, text)
+    iso = text if kind == "duration" else _iso_text(column.notation, kind, text)
+    if kind == "date":
+        iso = _MIDNIGHT.sub("", iso)
+    if column.zone and not _HAS_ZONE.search(iso):
+        iso += "T00:00" if kind == "datetime" and "T" not in iso else ""
+        iso += column.zone if column.zone[0] in "+-" else f"[{column.zone}]"
+    try:
+        return _temporal(kind, iso)
+    except BadValue as error:
+        advice = "; see --date-format" if "date" in kind and iso == text else ""
+        raise BadValue(f"{error}{advice}") from None
+
+
+def _iso_text(notation: Notation, kind: str, text: str) -> str:
+    if "date" not in kind:
+        return iso_time(text) or text
+    if notation.date_format and (iso := formatted_date(text, notation.date_format)):
+        return iso
+    readings = date_readings(text)
+    if notation.date_order is not None:
+        return readings.get(notation.date_order, text)
+    if len(set(readings.values())) > 1:
+        raise BadValue(f"{text!r} may have the day or the month first; give --date-format")
+    return next(iter(readings.values()), text)
+
+
+def _point(text: str, crs: str = "") -> Any:
+    entries = _point_entries(text)
+    if crs and "srid" not in entries:
+        entries.setdefault("crs", crs)
+    try:
+        return value_to_json(Point.from_map(entries))
+    except ValueError as error:
+        raise BadValue(f"{text[:80]!r}: {error}") from None
+
+
+def _point_entries(text: str) -> dict[str, Any]:
+    """Parse ``{key: value, …}``, alone or in ``point(…)``. Quotes are optional."""
+    found = _POINT_TEXT.fullmatch(text)
+    if found is None:
+        raise BadValue(f"{text[:80]!r} is not a point like {{x: 1, y: 2}}")
+    entries: dict[str, Any] = {}
+    for entry in (found[1] or found[2] or "").split(","):
+        key, _, value = (part.strip().strip("'\"") for part in entry.lower().partition(":"))
+        if key in entries or key not in _POINT_KEYS:
+            raise BadValue(f"{text[:80]!r} has an unknown or repeated key {key[:20]!r}")
+        entries[key] = value if key == "crs" else _int(value) if key == "srid" else _float(value)
+    return entries
+
+
+_CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
+    "int": _int,
+    "float": _float,
+    "bool": _bool,
+    "string": _string,
+    "bytes": _bytes,
+    "link": _link,
+    **{kind: partial(_temporal, kind) for kind in TEMPORAL_TYPES},
+    "point": _point,
+    "escaped": lambda text: text.removeprefix("'"),
+    "json": _json,
+}
+_TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", "point", *TEMPORAL_TYPES})
+_NULLABLE: Final = _TRIMMED - {"bytes"}
+"""The types that no null marker is a value of."""
+
+
+def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
+    """Convert a field to the JSON of a property value, or None if it is empty. Raises BadValue.
+
+    Text is converted to the column's type; other JSON values stay as they are.
+    """
+    if field is EMPTY_STRING and column.kind == "string" and not column.is_list:
+        return ""
+    if field is None or (isinstance(field, str) and not field):
+        return None if column.kind is not None or field is None else field
+    if isinstance(field, str) and _is_null(column, field):
+        return None
+    if not column.is_list:
+        return _scalar(column, field)
+    items: Sequence[Any] = field.split(list_delimiter) if isinstance(field, str) else field
+    if not isinstance(items, list):
+        raise BadValue(f"{field!r} is not a list")
+    return [_scalar(column, item) for item in items]
+
+
+def values_of(column: Column, texts: Sequence[str], list_delimiter: str) -> Sequence[Any]:
+    """Apply :func:`value_of` to a column; ten times as fast for strings and plain numbers."""
+    notation = column.notation
+    if not column.is_list and not (notation.nulls and notation.nulls.intersection(texts)):
+        if column.kind == "string":
+            return (
+                texts if all(texts) else [t or ("" if t is EMPTY_STRING else None) for t in texts]
+            )
+        if column.kind == "float" and notation.decimal != "," and "_" not in "".join(texts):
+            with suppress(ValueError):
+                if math.isfinite(sum(numbers := [float(text) for text in texts if text])):
+                    return numbers if all(texts) else [float(t) if t else None for t in texts]
+        digits = "".join(texts) if column.kind == "int" else ""
+        if digits.isdecimal() and digits.isascii() and max(map(len, texts)) <= _SAFE_DIGITS:
+            return list(map(int, texts)) if all(texts) else [int(t) if t else None for t in texts]
+    return [value_of(column, text, list_delimiter) for text in texts]
+
+
+def _scalar(column: Column, field: Any) -> Any:
+    if (kind := column.kind) is None or not isinstance(field, str):
+        return field
+    if kind not in _TRIMMED:
+        return _CONVERSIONS[kind](field)
+    text = field.strip()
+    if kind in ("int", "float"):
+        return (_int if kind == "int" else _float)(text, column.notation.decimal)
+    if kind in TEMPORAL_TYPES:
+        return _temporal_in(column, kind, text)
+    return _point(text, column.crs) if kind == "point" else _CONVERSIONS[kind](text)
+
+
+def _is_null(column: Column, text: str) -> bool:
+    if text in column.notation.nulls:
+        return True
+    return column.kind in _NULLABLE and text.strip() in NULL_MARKERS

@@ -1,0 +1,132 @@
+"""The description of an input file: its path, format and options, and what planning found."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, fields
+from hashlib import sha256
+from pathlib import Path
+from typing import Final, Literal
+
+import orjson
+
+from kotoba_server.importer.model.columns import Column
+
+__all__ = ["BadSource", "Kind", "ReadOptions", "Source"]
+
+Kind = Literal["nodes", "edges"]
+
+_PIECE_BYTES: Final = 1 << 20
+"""Bytes hashed at a time, about a millisecond of work."""
+
+
+class BadSource(Exception):
+    """A file is unreadable as a whole, or its header is invalid."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReadOptions:
+    """Overrides of what the importer detects in a text file. None means that it is detected."""
+
+    encoding: str | None = None
+    quote: str | None = None
+    """Like ``comment``, a character, or "" for none."""
+    comment: str | None = None
+    skip_lines: int | None = None
+    skip_footer: int | None = None
+    trim: bool | None = None
+    multiline: bool | None = None
+    backslash_escapes: bool | None = None
+    ignore_empty_strings: bool | None = None
+    ignore_extra_columns: bool = False
+    nulls: tuple[str, ...] = ()
+    decimal: str | None = None
+    date_format: str | None = None
+    infer_types: bool = False
+    id_type: str | None = None
+
+    def given(self) -> dict[str, object]:
+        """Return the options that differ from their defaults."""
+        values = ((one, getattr(self, one.name)) for one in fields(self))
+        return {one.name: value for one, value in values if value != one.default}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Source:
+    """An input file and its read options.
+
+    ``labels`` apply to every node, or to every edge without its own. ``columns`` override the
+    header.
+    """
+
+    path: Path
+    kind: Kind
+    format: str
+    """A key of ``formats.FORMATS``."""
+    part: str | None = None
+    """The sheet of a workbook, or the array of a JSON object."""
+    files: tuple[Path, ...] = ()
+    """The parts of a Parquet dataset, if ``path`` is its folder."""
+    labels: tuple[str, ...] = ()
+    header: str | None = None
+    """The header of a CSV file that has none."""
+    columns: Mapping[str, str] = field(default_factory=dict)
+    delimiter: str = ","
+    detects_delimiter: bool = False
+    """If true, ``delimiter`` is only what the file's name suggests."""
+    list_delimiter: str = ";"
+    options: ReadOptions = field(default_factory=ReadOptions)
+    empty_is_null: bool = False
+    """If true, an empty field removes the property from an existing entity."""
+    implied: Mapping[str, Column] = field(default_factory=dict)
+    """Planned columns, by position (``#1``) or JSON key. They override ``columns``."""
+    id_space: str | None = None
+    """The ID space of a node file whose id column planning found."""
+    has_optional_ids: bool = False
+    """If true, the ids come from a plain column, and a row whose id is taken is still written."""
+    notes: tuple[str, ...] = ()
+    """Detected settings, as phrases for the user."""
+    hints: tuple[str, ...] = ()
+    """Options that the user may have wanted."""
+
+    @property
+    def size(self) -> int:
+        return sum(path.stat().st_size for path in self.files or [self.path])
+
+    @property
+    def stamp(self) -> tuple[int, int, int]:
+        """A value that changes when the file is written or replaced."""
+        found = [path.stat() for path in self.files or [self.path]]
+        return found[0].st_ino, self.size, max(status.st_mtime_ns for status in found)
+
+    async def identity(self, advanced: Callable[[int], None], size: int | None = None) -> bytes:
+        """Hash the file and its options, calling ``advanced`` with the size of each piece.
+
+        The whole file is read, because an edit may keep its length. Hashing takes a hundredth of
+        the time of parsing (500 MB/s against 3 to 6), so it hardly delays a resumed import. With
+        ``size``, the result is the identity that the file had when it ended there.
+        """
+        options = (
+            self.kind,
+            self.format,
+            list(self.labels),
+            self.header,
+            sorted(self.columns.items()),
+            self.delimiter,
+            self.list_delimiter,
+        )
+        hashing = sha256(orjson.dumps(options))
+        hashing.update(b"" if self.part is None else orjson.dumps(self.part))
+        hashing.update(orjson.dumps(given) if (given := self.options.given()) else b"")
+        left = self.size if size is None else size
+        for path in self.files or [self.path]:
+            if self.files:  # The names of its folders are data.
+                hashing.update(bytes(path.parent.relative_to(self.path)))
+            with path.open("rb") as stream:
+                while piece := stream.read(min(_PIECE_BYTES, left)):
+                    hashing.update(piece)
+                    advanced(len(piece))
+                    left -= len(piece)
+                    await asyncio.sleep(0)  # Lets Ctrl-C through between pieces.
+        return hashing.digest()

@@ -1,0 +1,308 @@
+"""Input planning: turns the options of ``kotoba import`` into checked sources.
+
+``--map [FILE:]COLUMN=SPEC`` overrides a field of a header. ``FILE`` is a file's name as given, its
+base name, or a glob. ``COLUMN`` is the whole field, the name before its type, or a position such as
+``#2``.
+"""
+
+from __future__ import annotations
+
+import codecs
+import csv
+import io
+import re
+import shlex
+from collections.abc import Sequence
+from dataclasses import fields, replace
+from difflib import get_close_matches
+from fnmatch import fnmatchcase
+from glob import iglob
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.database import program
+from kotoba_server.importer.formats import FORMATS, guess_format
+from kotoba_server.importer.model.columns import BadColumn, name_in, parse_column
+from kotoba_server.importer.model.content import Cells, Table
+from kotoba_server.importer.model.sources import BadSource, Kind, ReadOptions, Source
+from kotoba_server.importer.options import ImportOptions
+from kotoba_server.importer.planning.inference import with_shared_types
+from kotoba_server.importer.planning.paths import Match, matches
+from kotoba_server.importer.planning.plain_headers import with_roles
+from kotoba_server.importer.planning.samples import field_names, sample_of
+from kotoba_server.importer.reading import content_of, holds_both
+
+__all__ = ["sources_of"]
+
+_SCRIPT_SUFFIXES: Final = (".cypher", ".cql", ".cyp")
+_BOLT_URL: Final = re.compile(r"\b(neo4j|bolt)(\+s|\+ssc)?://")
+"""Never quoted in a message, because it may contain a password."""
+_NAMES_MAX: Final = 1_000
+"""Column names that are kept to suggest one."""
+
+
+def sources_of(options: ImportOptions) -> list[Source]:
+    _check_spelling(options)
+    named: dict[Kind, Sequence[str]] = {"nodes": options.nodes, "edges": options.edges}
+    groups = [_group(kind, text, options) for kind, texts in named.items() for text in texts]
+    if not groups:
+        raise Misused("nothing to import: give --nodes FILE or --edges FILE")
+    try:
+        sources = [source for group in groups for source in _with_shared_header(group)]
+        sources = _with_mappings(sources + _other_kinds(sources), options.columns)
+        samples = list(map(sample_of, sources))
+        sources = [
+            replace(source, notes=tuple(sample.notes))
+            for source, sample in zip(sources, samples, strict=True)
+        ]
+        sources = with_roles(sources, samples, has_foreign_keys=bool(options.foreign_keys))
+        return with_shared_types(sources, samples)
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+
+
+def _check_spelling(options: ImportOptions) -> None:
+    """Refuse options that are wrong whatever the files contain."""
+    if options.from_database or options.from_user or options.from_password_file:
+        raise Misused("--from-database, --from-user and --from-password-file go with --from")
+    if any(map(_BOLT_URL.search, (options.misplaced or "", *options.nodes, *options.edges))):
+        raise CommandFailed("to copy a running database, give its URL with --from", exit_code=2)
+    if options.misplaced is not None:
+        _refuse_script(Path(options.misplaced))
+        name = shlex.quote(options.misplaced)
+        raise Misused(f"say what the file holds: --nodes {name} or --edges {name}")
+    if options.format is not None and options.format not in FORMATS:
+        raise CommandFailed(f"--format: one of {', '.join(FORMATS)}", exit_code=2)
+    if not options.list_delimiter:
+        raise CommandFailed("--list-delimiter: at least one character", exit_code=2)
+    try:
+        for text in options.columns:
+            _split_mapping(text)
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+
+
+def _refuse_script(path: Path) -> None:
+    if path.suffix.lower() in _SCRIPT_SUFFIXES:
+        command = f"{program()} cypher {shlex.quote(f'@{path}')}"
+        raise CommandFailed(f"{path} is a Cypher script; run: {command}", exit_code=2)
+
+
+def _other_kinds(sources: Sequence[Source]) -> list[Source]:
+    """Return the second source of each file that has nodes and edges but was named once."""
+    named = {(source.path, source.kind) for source in sources}
+    others = (
+        replace(source, kind="edges" if source.kind == "nodes" else "nodes", labels=())
+        for source in sources
+    )
+    return [one for one in others if (one.path, one.kind) not in named and holds_both(one)]
+
+
+def _group(kind: Kind, text: str, options: ImportOptions) -> list[Source]:
+    """Return the sources of one option: a file, or several as in ``header.csv,part.*\\.csv``."""
+    labels, path = _labels_and_path(kind, text)
+    is_one = _path_and_part(path)[0].exists()
+    names = [str(path)] if is_one else map(str.strip, str(path).split(","))
+    try:
+        found = [match for name in names for match in matches(name)]
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise CommandFailed(f"cannot read {error.filename}: {why}", exit_code=2) from None
+    return [_source(kind, text, labels, match, options) for match in found]
+
+
+def _with_shared_header(group: Sequence[Source]) -> Sequence[Source]:
+    """Give the header of a group's first CSV file to the others, which may repeat it."""
+    first, *others = group
+    if not others or first.format != "csv" or first.header is not None:
+        return group
+    with content_of(first) as table:
+        assert isinstance(table, Table)
+        header = io.StringIO()
+        csv.writer(header, lineterminator="").writerow(table.header)
+        has_rows = any(isinstance(batch, Cells) or batch.rows for batch in table.batches)
+    others = [replace(one, header=header.getvalue()) for one in others]
+    return [first, *others] if has_rows else others
+
+
+def _source(
+    kind: Kind, text: str, labels: tuple[str, ...], match: Match, options: ImportOptions
+) -> Source:
+    path, part = _path_and_part(match.path)
+    chosen = "parquet" if match.files else _format_of(path, options.format)
+    if part is None and chosen == "spreadsheet":
+        part = options.sheet
+    if part is not None and not FORMATS[chosen].has_parts:
+        raise CommandFailed(f"{text}: #NAME selects a sheet or a JSON array", exit_code=2)
+    delimiter = "\t" if ".tsv" in path.name.lower() else ","
+    return Source(
+        path=path,
+        kind=kind,
+        format=chosen,
+        part=part,
+        files=match.files,
+        labels=labels,
+        header=options.node_header if kind == "nodes" else options.edge_header,
+        delimiter=_character("--delimiter", options.delimiter) or delimiter,
+        detects_delimiter=options.delimiter is None,
+        list_delimiter=_unescaped(options.list_delimiter),
+        options=_read_options(options),
+        empty_is_null=options.update,
+    )
+
+
+def _format_of(path: Path, given: str | None) -> str:
+    if given is None:
+        _refuse_script(path)
+    if path.exists() and not path.is_file():
+        why = "not a regular file; it has to be read more than once"
+        raise CommandFailed(f"cannot read {path}: {why}", exit_code=2)
+    try:
+        with path.open("rb"):
+            pass
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise CommandFailed(f"cannot read {path}: {why}", exit_code=2) from None
+    try:
+        chosen = given or guess_format(path)
+    except BadSource as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+    if chosen is None:
+        raise CommandFailed(
+            f"{path}: its format is unknown; give --format, one of {', '.join(FORMATS)}",
+            exit_code=2,
+        )
+    return chosen
+
+
+def _labels_and_path(kind: Kind, text: str) -> tuple[tuple[str, ...], Path]:
+    """Split ``Person:Author=people.csv``, unless that whole name matches a file."""
+    before, equals, after = text.partition("=")
+    if not equals or Path(text).exists() or ("/" in before and any(iglob(text, recursive=True))):
+        return (), Path(text)
+    labels = tuple(label for label in before.split(":") if label)
+    if kind == "edges" and len(labels) > 1:
+        raise CommandFailed(f"--edges {text}: an edge has one label", exit_code=2)
+    return labels, Path(after)
+
+
+def _path_and_part(path: Path) -> tuple[Path, str | None]:
+    """Split ``book.xlsx#People``, unless a file has that whole name."""
+    for place, character in enumerate(path.name):
+        file = path.parent / path.name[:place]
+        if character == "#" and file.is_file() and not path.exists():
+            return file, path.name[place + 1 :]
+    return path, None
+
+
+def _read_options(options: ImportOptions) -> ReadOptions:
+    """Validate the options as typed, and give each value its one spelling."""
+    try:
+        encoding = options.encoding and codecs.lookup(options.encoding).name
+        "".encode(encoding or "utf-8")
+    except LookupError:
+        why = f"{options.encoding!r} is unknown; examples are utf-8, cp1252 and shift-jis"
+        raise CommandFailed(f"--encoding: {why}", exit_code=2) from None
+    if options.decimal not in (None, ".", ","):
+        raise CommandFailed("--decimal: a point or a comma", exit_code=2)
+    if options.date_format is not None and not re.search("%[Yy]", options.date_format):
+        raise CommandFailed("--date-format: a format with a year, such as %d/%m/%Y", exit_code=2)
+    id_types = {None: None, "string": "string", "integer": "int", "int": "int", "long": "int"}
+    if (id_type := options.id_type and options.id_type.lower()) not in id_types:
+        raise CommandFailed("--id-type: string or integer", exit_code=2)
+    typed = {field.name: getattr(options, field.name) for field in fields(ReadOptions)}
+    return replace(
+        ReadOptions(**typed),
+        nulls=tuple(options.nulls),
+        encoding=encoding or None,
+        quote="" if options.quote in ("", "none") else _character("--quote", options.quote),
+        comment="" if options.comment == "none" else options.comment,
+        id_type=id_types[id_type],
+    )
+
+
+def _character(option: str, text: str | None) -> str | None:
+    if text is None:
+        return None
+    if len(one := _unescaped(text)) != 1 or one in "\r\n":
+        raise CommandFailed(f"{option}: one character, or tab", exit_code=2)
+    return one
+
+
+def _unescaped(text: str) -> str:
+    """Read ``tab``, ``\\t`` and ``U+007C`` as the character that they name."""
+    if re.fullmatch(r"U\+[0-9A-Fa-f]{4}", text):
+        return chr(int(text.removeprefix("U+"), 16))
+    return "\t" if text.lower() in ("tab", "\\t") else text
+
+
+class _Mapping(NamedTuple):
+    text: str
+    file: str | None
+    column: str
+    spec: str
+
+    def applies_to(self, source: Source) -> bool:
+        return self.file is None or _is_named(source.path, self.file)
+
+
+def _with_mappings(sources: Sequence[Source], texts: Sequence[str]) -> list[Source]:
+    """Give each source its mappings. Raises BadSource for one that matches no column."""
+    mappings = [_parsed(text, sources) for text in texts]
+    mappings.sort(key=lambda mapping: mapping.file is not None)  # a file's own mapping wins
+    mapped = [
+        replace(source, columns={m.column: m.spec for m in mappings if m.applies_to(source)})
+        for source in sources
+    ]
+    for mapping in mappings:
+        _require_match(mapping, list(filter(mapping.applies_to, mapped)))
+    return mapped
+
+
+def _split_mapping(text: str) -> tuple[str, str]:
+    """Return the ``[FILE:]COLUMN`` and the ``SPEC`` of a mapping. Raises BadSource."""
+    left, equals, spec = text.rpartition("=")
+    try:
+        if not equals:
+            raise BadColumn(f"{text!r} is not like COLUMN=NAME:TYPE")
+        parse_column(spec)
+    except BadColumn as error:
+        raise BadSource(f"--map: {error}") from None
+    return left, spec
+
+
+def _parsed(text: str, sources: Sequence[Source]) -> _Mapping:
+    left, spec = _split_mapping(text)
+    for colon in (place for place, character in enumerate(left) if character == ":"):
+        if any(_is_named(source.path, left[:colon]) for source in sources):
+            return _Mapping(text, left[:colon], left[colon + 1 :], spec)
+    return _Mapping(text, None, left, spec)
+
+
+def _is_named(path: Path, pattern: str) -> bool:
+    whole = str(Path(pattern))
+    return any(name == whole or fnmatchcase(name, whole) for name in (str(path), path.name))
+
+
+def _require_match(mapping: _Mapping, sources: Sequence[Source]) -> None:
+    names: dict[str, str] = {}
+    for source in sources:
+        for text in field_names(source):
+            if mapping.column in (text.strip(), name_in(text) or None):
+                return
+            if len(names) < _NAMES_MAX and not text.startswith("#"):
+                name = name_in(text) or text.strip()
+                names[name.casefold()] = name
+    where = mapping.file or "any file"
+    why = f"--map {mapping.text}: there is no column {mapping.column!r} in {where}"
+    file, colon, _ = mapping.column.partition(":")
+    if colon and mapping.file is None and Path(file).suffix:
+        files = ", ".join(dict.fromkeys(source.path.name for source in sources))
+        raise BadSource(f"{why}, and {file} is not one of the files: {files}")
+    if close := get_close_matches(mapping.column.casefold(), names):
+        raise BadSource(f"{why}; did you mean {' or '.join(repr(names[one]) for one in close)}?")
+    listed = ", ".join(list(names.values())[:30])
+    raise BadSource(f"{why}; the columns are {listed}" if names else why)

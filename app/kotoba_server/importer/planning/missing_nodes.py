@@ -1,0 +1,165 @@
+"""Edge ends that no node file defines: ``--create-missing-nodes``, and the check without it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from kotoba_server.importer.ledger import Ledger
+from kotoba_server.importer.ledger.names import is_cid
+from kotoba_server.importer.model.notations import WHOLE_FLOAT
+from kotoba_server.importer.model.rows import ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
+from kotoba_server.importer.model.sources import BadSource
+from kotoba_server.importer.planning.derived import (
+    Derived,
+    FileNumbers,
+    Input,
+    chunks_of,
+    file_of,
+    first_rows,
+    title_of,
+)
+from kotoba_server.importer.planning.id_columns import other_id_column
+
+__all__ = ["MissingNodes", "missing_nodes", "require_ends"]
+
+_SCAN_ROWS: Final = 5_000
+_INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
+
+
+class MissingNodes(Derived):
+    """A node for each new ID at one end of the edges: 0 is the start, 1 the end.
+
+    Each end is an input of its own, so that a line yields at most one node. The first line with an
+    ID claims it in the ledger, which keeps memory flat and lets every attempt decide alike.
+    """
+
+    def __init__(self, edges: Input, end: int, labels: Sequence[str], ledger: Ledger) -> None:
+        what = ("start nodes", "end nodes")[end]
+        super().__init__(edges, edges, "nodes", what=what, tag=repr((what, list(labels))))
+        self._end = end
+        self._labels = list(labels)
+        self._ledger = ledger
+        self._nulls = {"\\N", *file_of(edges).options.nulls}
+        self._has_numbers = _has_numeric_ids(edges)
+
+    def convert(self, rows: Rows, numbers: FileNumbers | None) -> list[Row]:
+        firsts: dict[Key, int] = {}
+        for key, line in self._ends(rows):
+            if key[1] not in self._nulls:
+                firsts.setdefault(key, line)
+        if numbers is not None:
+            held = self._ledger.names.claim_new(firsts, numbers(self))
+            firsts = {key: line for key, line in firsts.items() if key in held}
+        return [self._node(key, line) for key, line in firsts.items()]
+
+    def _ends(self, rows: Rows) -> Iterator[tuple[Key, int]]:
+        if isinstance(rows, ColumnBatch):
+            ends = zip(rows.named[self._end].keys, rows.lines, strict=True)
+            return (end for end in ends if not is_cid(end[0][1]))
+        edges = (row for row in rows if isinstance(row, EdgeRow))
+        pairs = (((edge.source, edge.target)[self._end], edge.line) for edge in edges)
+        return (pair for pair in pairs if not is_cid(pair[0][1]))
+
+    def _node(self, key: Key, line: int) -> NodeRow:
+        space, name = key
+        value = int(name) if self._has_numbers and _INTEGER.fullmatch(name) else name
+        return NodeRow(line, key, self._labels or ([space] if space else []), {"id": value})
+
+
+def _has_numeric_ids(edges: Input) -> bool:
+    """Follow ``--id-type``, or with ``--infer-types`` the first rows."""
+    options = file_of(edges).options
+    if options.id_type is not None or not options.infer_types:
+        return options.id_type == "int"
+    rows = (row for row in first_rows(edges) if isinstance(row, EdgeRow))
+    return all(_INTEGER.fullmatch(name) for row in rows for _, name in (row.source, row.target))
+
+
+def missing_nodes(
+    inputs: Sequence[Input], labels: Sequence[str], ledger: Ledger
+) -> list[MissingNodes]:
+    """Return the inputs that create the ends of all edges. Raises BadSource."""
+    edges = [one for one in inputs if one.kind == "edges"]
+    for one in edges:
+        _refuse_floats_as_ids(one)
+    return [MissingNodes(one, end, labels, ledger) for one in edges for end in (0, 1)]
+
+
+def _refuse_floats_as_ids(edges: Input) -> None:
+    """A column of IDs such as ``1.0`` would create a second node beside each node ``1``."""
+    if file_of(edges).options.id_type == "string":
+        return
+    rows = [row for row in first_rows(edges) if isinstance(row, EdgeRow)]
+    for names in ([row.source[1] for row in rows], [row.target[1] for row in rows]):
+        if names and all(map(WHOLE_FLOAT.fullmatch, names)):
+            raise BadSource(
+                f"{title_of(edges)}: IDs such as {names[0]!r} look like integers that were saved "
+                "as floats. Save them as integers, or add --id-type string to take them as written"
+            )
+
+
+def require_ends(inputs: Sequence[Input], is_known: Callable[[str], bool]) -> None:
+    """Raise BadSource if the first edges of a file refer to an ID space without any node, or to
+    a column of the nodes that is not their ID.
+
+    ``is_known`` tells whether a space has nodes apart from ``inputs``.
+    """
+    nodes = [one for one in inputs if one.kind == "nodes"]
+    unread = _spaces_in(nodes)
+    spaces: set[str] = set()
+
+    def has_nodes(space: str) -> bool:
+        while space not in spaces and (more := next(unread, None)) is not None:
+            spaces.add(more)
+        return space in spaces
+
+    compared: set[object] = set()
+    """One file stands for all with the same type and ID spaces."""
+    for one in inputs:
+        edges = [row for row in first_rows(one) if isinstance(row, EdgeRow)]
+        sides = [edge.source for edge in edges], [edge.target for edge in edges]
+        for side, ends in enumerate(sides):
+            wanted = sorted({space for space, _ in ends})
+            if not ends or any(is_cid(name) for _, name in ends):
+                continue
+            if any(map(is_known, wanted)):
+                continue
+            group = (side, edges[0].label, *wanted)
+            if group not in compared and (advice := other_id_column(nodes, ends)):
+                raise BadSource(f"{title_of(one)}: {advice}")
+            compared.add(group)
+            if not any(map(has_nodes, wanted)):
+                raise BadSource(f"{title_of(one)}: {_no_nodes(ends[0], spaces, bool(nodes))}")
+
+
+def _spaces_in(nodes: Sequence[Input]) -> Iterator[str]:
+    """Yield the ID spaces of the first rows, and only then those of all rows."""
+    for one in nodes:
+        yield from {row.key[0] for row in first_rows(one) if isinstance(row, NodeRow) and row.key}
+    for one in nodes:
+        for rows in (rows for chunk, _ in chunks_of(one, _SCAN_ROWS) for rows in chunk):
+            if isinstance(rows, ColumnBatch):
+                yield from (names.space for names in rows.named)
+            else:
+                yield from {row.key[0] for row in rows if isinstance(row, NodeRow) and row.key}
+
+
+def _no_nodes(end: Key, spaces: set[str], has_files: bool) -> str:
+    space, name = end
+    create = "--create-missing-nodes to create a node for each ID"
+    refers = f"its edges refer to nodes such as {name[:80]!r}"
+    if not has_files:
+        return (
+            f"{refers}, but no nodes were given. Add --nodes FILE, the --state of the import that "
+            f"loaded them, or {create}"
+        )
+    if not spaces:
+        return f"{refers}, but no node file has an ID column. Add --map COLUMN=:ID, or {create}"
+    known = ", ".join(f":ID({one})" if one else ":ID" for one in sorted(spaces))
+    wanted = f"the ID space {space}" if space else "no ID space"
+    return (
+        f"{refers} in {wanted}, but the node files have {known}. Use the same space on both sides, "
+        f"as in :ID(Person) and :START_ID(Person), or add {create}"
+    )

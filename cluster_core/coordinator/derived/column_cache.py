@@ -1,0 +1,753 @@
+"""Column cache lifecycle: builds generations, advances them, and keeps them within their budget.
+
+The cache holds the whole graph, including partitions that this server does not replicate. If that
+exceeds its budget, it keeps only their topology (``sharding.py``). It is filled by pulling
+(``coordinator/derived/version_source.py``), under these rules:
+
+1. A generation serves a timestamp only once every partition has been read up to it, after waiting
+   for its log and its intents. A partition whose log has not grown since it was found quiet needs
+   no read, so an unchanged cluster costs a statement one comparison per partition.
+2. It serves no timestamp below its base, and no read that skips intents.
+3. It is dropped, and its files are deleted, when history may have changed outside the change log:
+   when a mode has changed (restore, standby), or any replica has diverged.
+4. A generation that is opened from its files first reads every partition from its watermark on.
+
+The cache is an optimization. Whenever it cannot serve a statement, in time or at all, the statement
+reads the store. When work needs its memory, the cache evicts what it can, then closes a generation
+that no statement reads, and then ends a running build.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import aclosing, closing, suppress
+from copy import copy
+from dataclasses import dataclass
+from functools import partial
+from itertools import starmap
+from typing import Final, NamedTuple
+
+from cluster_core.columns import compaction
+from cluster_core.columns.budget import CacheBudget
+from cluster_core.columns.builder import Builder
+from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
+from cluster_core.columns.generation import Generation, Version, WantedGather, WantedIndex
+from cluster_core.columns.pool import CachePool
+from cluster_core.columns.resting import rest, resting
+from cluster_core.columns.saved import SavedGenerations
+from cluster_core.columns.shard import Shard
+from cluster_core.columns.table import TAIL_ROW_BYTES
+from cluster_core.columns.view import GraphView
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.supervision import spawn
+from cluster_core.common.time_slice import in_slices
+from cluster_core.common.types import NodeId, Partition, Timestamp
+from cluster_core.coordinator.derived.gathers import GatherClient, GatherServer
+from cluster_core.coordinator.derived.sharding import Sharding
+from cluster_core.coordinator.derived.version_arrays import versions_in, visible_in
+from cluster_core.coordinator.derived.version_source import (
+    ChangeCursor,
+    PartitionState,
+    VersionSource,
+)
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.read.queries import Queries
+from cluster_core.errors import HistoryCollected, KotobaError, OutcomeUnknown
+from cluster_core.graph.model.records import VERTEX, record_kind, split_edge
+from cluster_core.query.cached_scans import CachedGather
+from cluster_core.replication.router import Router
+from cluster_core.scan.host import QueryHost, ReadPoint
+from cluster_core.scan.scatter_gather import together
+
+__all__ = ["ColumnCache", "History"]
+
+log = logging.getLogger("kotoba.columns")
+
+RETRY_S: Final = 1.0
+"""The least pause after a failed build."""
+FAILED_PAUSE: Final = 2
+"""The pause grows by this many times the duration of the builds that have failed in a row."""
+PAUSE_S_MAX: Final = 600.0
+SAVE_S: Final = 60.0
+"""The cache is advanced and saved this often, so that its watermark stays in the change log."""
+SAVE_DERIVED_S: Final = 5.0
+"""It is saved this often while its file grows."""
+RARE_LOOK_S: Final = 5.0
+IDLE_S: Final = 60.0
+"""A cache that has not been read for this long is idle."""
+TAIL_SHARE: Final = 2
+TAIL_BYTES_MIN: Final = 4 << 20
+"""The tail may take the budget divided by the share, or at least this. It is compacted at half."""
+DISK_RESERVES: Final = 2
+"""The files are written while so many times the disk reserve is free, and deleted at half that."""
+SMALL_BUILD_S: Final = 0.1
+"""A statement waits this long for a build that has just begun, however cheap the statement is."""
+FOLLOWER_S_MAX: Final = 1.0
+"""The timeout of an advance that reads remote followers, which may lag far behind."""
+LEADERS_ONLY_S: Final = 30.0
+"""After such an advance has failed, remote partitions are read from their leaders for this long."""
+RESHARD_S: Final = 5.0
+"""A generation is rebuilt for other partitions once these have not changed for this long."""
+GATHER_PATIENCE_S: Final = 0.2
+"""A peer's gather waits this long for the cache, and is then answered from the store."""
+_CHANGES_PER_TURN: Final = 200
+_TYPES_PER_TURN: Final = 2_000
+
+_Read = Callable[[NodeId, list[Partition]], Coroutine[None, None, None]]
+
+
+class _Superseded(Exception):
+    """A generation cannot be advanced, because its tail is full or a mode has changed."""
+
+
+class History(NamedTuple):
+    """Counters of the changes to history that bypass the change log, such as a restore."""
+
+    epoch: Callable[[], int]
+    """That of :class:`ChangeCursor`."""
+    quarantine_changes: Callable[[], int]
+    """The part of the epoch that starts at 0 again after a restart."""
+
+
+@dataclass(slots=True)
+class _Current:
+    """A generation, and how far it has read."""
+
+    generation: Generation
+    cursor: ChangeCursor
+    point: ReadPoint
+    """The snapshot at the watermark."""
+    owner: bytes
+    is_full: bool = False
+    """The tail is due for compaction."""
+    saved_end: int = -1
+    """The end of its file when it was last saved."""
+
+
+class ColumnCache:
+    """The column cache of one database on one server."""
+
+    def __init__(
+        self,
+        source: VersionSource,
+        queries: Queries,
+        router: Router,
+        history: History,
+        files: SavedGenerations,
+        metrics: ColumnCacheMetrics,
+        bytes_max: int,
+        memory: MemoryBudget,
+        disk_reserve_bytes: int,
+        pool: CachePool,
+        sharding: Sharding,
+        database: str,
+    ) -> None:
+        self.sharding: Final = sharding
+        self.gathers: Final = GatherServer(source, self._for_gather, metrics)
+        self._database = database
+        self._source = source
+        self._queries = queries
+        self._router = router
+        self._epoch, self._quarantine_changes = history
+        self._files = files
+        self._files_quarantines = 0
+        """The quarantine changes that had happened before the saved generation was built."""
+        self._metrics = metrics
+        reserved = DISK_RESERVES * disk_reserve_bytes
+        self._budget = CacheBudget(memory, bytes_max, reserved, metrics, self._give_up, pool)
+        self._read_at = 0.0
+        self._current: _Current | None = None
+        self._building: asyncio.Task[None] | None = None
+        self._build_began = 0.0
+        self._build_ends = 0.0
+        """When the running build is expected to have read all partitions."""
+        self._failed_s = 0.0
+        """The duration of the builds since the last one that succeeded."""
+        self._paused_until = 0.0
+        self._advancing: asyncio.Task[bool] | None = None
+        self._advance_began = 0.0
+        self._leaders_until = 0.0
+        self._deriving: asyncio.Task[None] | None = None
+        self._saved_at = 0.0
+        self._refreshed_at = 0.0
+        self._is_closed = False
+        self._wanted: tuple[frozenset[Partition] | None, float] = None, 0.0
+        """The partitions that the cache should hold, and since when."""
+        self._held: frozenset[Partition] | None = None
+        """The partitions of the last generation, even if that has been closed."""
+        self._measured_bytes = 0.0
+        self._skew = 1.0
+        """The factor by which extrapolation underestimates the whole base."""
+
+    @property
+    def metrics(self) -> ColumnCacheMetrics:
+        return self._metrics
+
+    @property
+    def is_enabled(self) -> bool:
+        return self._budget.bytes_max > 0
+
+    @property
+    def latest(self) -> Generation | None:
+        """The current generation, whatever its watermark, for estimates."""
+        return None if self._current is None else self._current.generation
+
+    @property
+    def is_in_use(self) -> bool:
+        """True while it holds or builds a generation, and so needs upkeep."""
+        return bool(self._current or self._building or self._budget.cached_bytes)
+
+    @property
+    def advancing_s(self) -> float:
+        """The age of the running advance, or 0."""
+        now = asyncio.get_running_loop().time()
+        return 0.0 if self._advancing is None else now - self._advance_began
+
+    async def close(self) -> None:
+        self._is_closed = True
+        tasks = [task for task in (self._building, self._advancing, self._deriving) if task]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._files.abandon_draft()
+        if (current := self._valid()) is not None:
+            await self._save(current)
+        await self._sweep()
+        await self._files.folder.close()
+        self._budget.others.clear()
+        self._count(self.latest, -1)
+        self._budget.build_bytes, self._budget.current, self._current = 0, None, None
+        self._budget.trim()
+        self._budget.pool.remove(self._budget)
+
+    async def at(self, point: ReadPoint, patience_s: float) -> Generation | None:
+        """Return a generation that serves ``point``, or None if there is none in time."""
+        self._note_read()
+        generation = None if point.skip_intents else await self._reach(point, patience_s)
+        self._metrics.hits += generation is not None
+        self._metrics.misses += generation is None
+        return self._in_use(generation)
+
+    def _in_use(self, generation: Generation | None) -> Generation | None:
+        """Start the background work that a read makes worthwhile."""
+        self._budget.trim()
+        if generation is not None and generation.wanted:
+            self._start_deriving(generation)
+        if (current := self._current) is not None and current.is_full:
+            self.build(current.point)  # only a cache that is read is worth compacting
+        return generation
+
+    def gatherer(self, point: ReadPoint, names: Iterable[str] = ()) -> GatherClient:
+        """Return the source of foreign properties for one view at ``point``."""
+        return GatherClient(self._router, self.sharding, point, names, self._source.timeout_ms)
+
+    async def _for_gather(self, point: ReadPoint) -> Generation | None:
+        if point.skip_intents or point.applied.keys() != set(self._router.partitions):
+            return None
+        self._note_read()
+        return self._in_use(await self._reach(point, GATHER_PATIENCE_S))
+
+    def peek(self, point: ReadPoint) -> Generation | None:
+        """Return the generation as it is. It serves ``point`` only where :meth:`is_complete`."""
+        current = None if point.skip_intents else self._valid()
+        if current is None or not self._has_history(current.generation, point):
+            return None
+        self._note_read()
+        if current.generation.wanted:
+            self._start_deriving(current.generation)
+        return current.generation
+
+    def _note_read(self) -> None:
+        self._read_at = asyncio.get_running_loop().time()
+        self._budget.pool.touch(self._budget)
+
+    def is_complete(self, partition: Partition, point: ReadPoint) -> bool:
+        """Apply rule 1 to one partition, in the turn of a :meth:`peek` that has succeeded."""
+        assert self._current is not None
+        generation, cursor = self._current.generation, self._current.cursor
+        if point.timestamp <= generation.watermark:
+            return True
+        index = point.applied.get(partition)
+        return index is not None and index <= cursor.states[partition].quiet_index
+
+    def _start_deriving(self, generation: Generation) -> None:
+        if self._deriving is None or self._deriving.done():
+            self._deriving = spawn(self._derive_wanted(generation), name="column cache warm-up")
+
+    def gather(
+        self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
+    ) -> CachedGather:
+        """Return the scatter-gather of a JSON query, whose long scans read this cache."""
+        return CachedGather(host, point, limits, deadline, self)
+
+    def _give_up(self, size_bytes: int) -> None:
+        """Free the memory that eviction cannot. The generation can be opened again later."""
+        if (generation := self.latest) is not None and not generation.readers:
+            self._paused_until = asyncio.get_running_loop().time() + RETRY_S
+            self._replace(None)
+        if self._budget.size_bytes > size_bytes and self._budget.build_bytes:
+            assert self._building is not None
+            self._building.cancel()
+            self._budget.build_bytes = 0
+            self._budget.trim()
+
+    async def _reach(self, point: ReadPoint, patience_s: float) -> Generation | None:
+        loop = asyncio.get_running_loop()
+        deadline, has_built = loop.time() + patience_s, False
+        while not self._is_closed:
+            current = self._valid()
+            if current is None:
+                if has_built or (building := self.build(point)) is None:
+                    return None
+                until = max(deadline, self._build_began + SMALL_BUILD_S)
+                if self._build_ends > until:
+                    return None
+                await asyncio.wait([building], timeout=max(until - loop.time(), 0))
+                has_built = True
+                continue
+            generation = current.generation
+            if point.timestamp <= generation.watermark:
+                return generation if self._has_history(generation, point) else None
+            if self._advancing is None and not current.cursor.stale(point):
+                generation.watermark, current.point = point.timestamp, point
+                return generation
+            advancing = self._advancing or self._start_advancing(current, point)
+            await asyncio.wait([advancing], timeout=max(deadline - loop.time(), 0))
+            if not advancing.done() or advancing.cancelled() or advancing.exception():
+                return None
+            if not advancing.result() and self._current is current:
+                return None
+        return None
+
+    def _valid(self) -> _Current | None:
+        """Return the current generation, unless it is damaged or rule 3 drops it."""
+        if (current := self._current) is None:
+            return None
+        if current.generation.file.is_damaged:
+            log.warning("a file of the column cache is damaged; the cache is built again")
+            self._discard()
+        elif not current.cursor.is_valid():
+            self._discard()
+        return self._current
+
+    def _has_history(self, generation: Generation, point: ReadPoint) -> bool:
+        """A read below the GC threshold is left to the store, which refuses it."""
+        if point.timestamp == generation.watermark > generation.floor:
+            return True
+        return point.timestamp >= max(generation.floor, self._router.kept_since())
+
+    def _replace(self, current: _Current | None) -> None:
+        if self._current is not None:
+            self._budget.others.add(self._current.generation)
+        if self._deriving is not None:
+            self._deriving.cancel()
+            self._deriving = None
+        self._count(self.latest, -1)
+        self._current = current
+        self._count(self.latest, 1)
+        self._budget.current = self.latest
+        self._budget.trim()
+
+    def _count(self, generation: Generation | None, sign: int) -> None:
+        """Add a generation to the gauges, which all databases share, or subtract it."""
+        if generation is not None:
+            self._metrics.property_bytes += sign * generation.property_bytes
+            self._metrics.sharded += sign * (generation.held is not None)
+
+    def _discard(self) -> None:
+        self._files.condemn()
+        self._replace(None)
+
+    # Advancing. It runs in a task of its own, so that a statement's timeout cannot tear it.
+
+    def _start_advancing(self, current: _Current, point: ReadPoint) -> asyncio.Task[bool]:
+        self._advance_began = asyncio.get_running_loop().time()
+        self._advancing = spawn(self._advanced(current, point), name="column cache update")
+        return self._advancing
+
+    async def _advanced(self, current: _Current, point: ReadPoint) -> bool:
+        """Return True if the generation has reached ``point``."""
+        try:
+            await self._advance(current, point)
+        except BaseException as error:
+            is_stale = isinstance(error, _Superseded | HistoryCollected)
+            if self._current is current and is_stale:
+                self._discard()
+            elif self._current is current and current.generation.is_torn:
+                self._replace(None)
+            if not isinstance(error, _Superseded | KotobaError):
+                raise
+            return False
+        finally:
+            self._advancing = None
+        return True
+
+    async def _advance(self, current: _Current, point: ReadPoint) -> None:
+        """Append the versions up to ``point``. Raises _Superseded or a KotobaError."""
+        generation, states = current.generation, dict(current.cursor.states)
+        view = GraphView(generation, generation.watermark, (), resting(), None)
+        with closing(view):
+            vertices, edges = await self._changes(current, point, states)
+            if vertices or edges:
+                await view.hold_vertices()
+            async for some in in_slices(edges, _TYPES_PER_TURN):
+                await view.hold_edges(split_edge(version.record)[0] for version in some)
+            await _apply(generation.change_vertex, vertices)
+            await _apply(generation.change_edge, edges)
+            generation.complete(point.timestamp)
+        current.point, current.cursor.states = point, states
+        current.is_full = (
+            2 * generation.tail_rows > generation.tail_capacity
+            or 2 * generation.tail_bytes > self._tail_bytes_max
+        )
+
+    @property
+    def _tail_bytes_max(self) -> int:
+        return max(self._budget.bytes_max // TAIL_SHARE, TAIL_BYTES_MIN)
+
+    async def _changes(
+        self, current: _Current, point: ReadPoint, states: dict[Partition, PartitionState]
+    ) -> tuple[list[Version], list[Version]]:
+        """Return the new versions of vertices and those of edges, and update ``states``."""
+        generation, vertices, edges = current.generation, list[Version](), list[Version]()
+        rows_left = generation.tail_capacity - generation.tail_rows
+        size = 0
+
+        async def read(server: NodeId, partitions: list[Partition]) -> None:
+            nonlocal size
+            pages = self._source.pages(
+                server, partitions, point, generation.watermark, states, generation.held
+            )
+            async with aclosing(pages):
+                async for page in pages:
+                    for version in versions_in(page):
+                        is_vertex = record_kind(version.record) == VERTEX
+                        (vertices if is_vertex else edges).append(version)
+                    size += TAIL_ROW_BYTES * len(page.records) + sum(map(len, page.records))
+                    is_too_large = size and generation.tail_bytes + size > self._tail_bytes_max
+                    if is_too_large or len(vertices) + len(edges) > rows_left:
+                        raise _Superseded
+                    self._budget.make_room(size)
+
+        servers = self._source.by_server(current.cursor.stale(point), point)
+        await self._read_all(servers, read)
+        if not current.cursor.is_continued_by(states):
+            raise _Superseded
+        return vertices, edges
+
+    async def _read_all(self, servers: dict[NodeId, list[Partition]], read: _Read) -> None:
+        """Read from as few peers as possible, unless a follower has recently failed or lagged."""
+        now = asyncio.get_running_loop().time()
+        if now < self._leaders_until or not (fewer := self._source.with_fewer_peers(servers)):
+            await together(list(starmap(read, servers.items())))
+            return
+        self._leaders_until = now + LEADERS_ONLY_S  # unless this succeeds
+        try:
+            async with asyncio.timeout(FOLLOWER_S_MAX):
+                await together(list(starmap(read, fewer.items())))
+        except TimeoutError:
+            raise OutcomeUnknown("a follower did not reach the snapshot in time") from None
+        self._leaders_until = 0.0
+
+    # Upkeep.
+
+    async def run(self, *, is_default: bool = True) -> None:
+        """Build, advance and save the cache in the background, until cancelled.
+
+        The cache of a large graph is built ahead of its first read. This happens at the start and
+        in each new epoch, such as after a bulk load or a restore. Databases other than the default
+        may be many, so they look less often, and close the cache of a small graph that is not read.
+        """
+        while True:
+            epoch = self._epoch()
+            if is_large := self._source.has_large_graph():
+                await self._build_when_readable()
+            while self._epoch() == epoch:
+                await asyncio.sleep(RETRY_S if is_default else RARE_LOOK_S)
+                await self._keep_up()
+                if not (is_default or is_large) and self._is_idle():
+                    is_large = self._source.has_large_graph()  # it may have grown
+                    if not is_large:
+                        await self._close_generation()
+
+    def _is_idle(self) -> bool:
+        return asyncio.get_running_loop().time() > self._read_at + IDLE_S and not self._building
+
+    async def _close_generation(self) -> None:
+        """Free the memory and the open file. The next read opens the saved generation."""
+        if (current := self._valid()) is not None:
+            await self._save(current)
+            if self._current is current and self._is_idle():
+                self._replace(None)
+
+    async def _build_when_readable(self) -> None:
+        while self._valid() is None:
+            await self._sweep()
+            with suppress(KotobaError):
+                if asyncio.get_running_loop().time() >= self._paused_until:
+                    point = await self._now()
+                    if self._valid() is None and (building := self.build(point)):
+                        await asyncio.wait([building])
+            await asyncio.sleep(RETRY_S / 4)
+
+    async def _now(self) -> ReadPoint:
+        snapshot, _ = await self._queries.lasting(Freshness(), None, within(RETRY_S))
+        return snapshot.point
+
+    async def _keep_up(self) -> None:
+        self._budget.expire_shortage()
+        self._budget.trim()
+        await self._sweep()
+        if (current := self._valid()) is None:
+            return
+        now = asyncio.get_running_loop().time()
+        if is_due := now >= self._refreshed_at + SAVE_S:
+            self._refreshed_at = now
+            with suppress(KotobaError):
+                point = await self._now()
+                is_behind = point.timestamp > current.generation.watermark
+                if is_behind and self._valid() is current and self._advancing is None:
+                    await asyncio.wait([self._start_advancing(current, point)])
+            if await current.generation.file.is_removed() and self._valid() is current:
+                log.warning("the file of the column cache was deleted; it is written again")
+                self.build(current.point)
+        with suppress(KotobaError):
+            if self._is_resharding_due(current.generation, now):
+                self.build(await self._now())
+        has_grown = current.generation.file.end != current.saved_end
+        if is_due or (has_grown and now >= self._saved_at + SAVE_DERIVED_S):
+            await self._save(current)
+
+    def _is_resharding_due(self, generation: Generation, now: float) -> bool:
+        """Replicas move one at a time, so wait until the wanted partitions stop changing."""
+        if (held := self.sharding.held()) != self._wanted[0]:
+            self._wanted = held, now
+        is_free = self._building is None and now >= self._paused_until
+        return is_free and held != generation.held and now >= self._wanted[1] + RESHARD_S
+
+    async def _sweep(self) -> None:
+        """Delete the files if rule 3 demands it, or if the store needs the disk space."""
+        self._valid()
+        self._note_divergence()
+        if await self._files.is_disk_short(self._budget):
+            if self._current is not None:
+                log.warning("the disk is nearly full; the files of the column cache are deleted")
+                self._budget.report_shortage(of_disk=True)
+            self._discard()
+        await self._files.sweep()
+
+    def _note_divergence(self) -> None:
+        if self._files_quarantines != (changes := self._quarantine_changes()):
+            self._files_quarantines = changes
+            self._files.condemn()
+
+    async def _save(self, current: _Current) -> None:
+        turns = {partition: state.turn for partition, state in current.cursor.states.items()}
+        generation, self._saved_at = current.generation, asyncio.get_running_loop().time()
+        await self._files.save(
+            generation,
+            current.owner,
+            turns,
+            current.point.applied,
+            lambda: self._valid() is current,
+        )
+        current.saved_end = generation.file.end
+
+    # Building.
+
+    def build(self, point: ReadPoint) -> asyncio.Task[None] | None:
+        """Return the running build, starting one unless the last has just failed.
+
+        It compacts the current generation. Without one it opens the saved one. It reads the store
+        if that fails, or if other partitions are to be held.
+        """
+        now = asyncio.get_running_loop().time()
+        is_allowed = self.is_enabled and not self._is_closed and now >= self._paused_until
+        if self._building is None and is_allowed:
+            self._build_began = self._build_ends = now
+            self._building = spawn(self._build(point), name="column cache build")
+        return self._building
+
+    async def _build(self, point: ReadPoint) -> None:
+        loop, current = asyncio.get_running_loop(), None
+        try:
+            await self._sweep()
+            current = await self._next(point)
+            self._files.adopt_draft()
+            self._budget.build_bytes = 0
+            self._replace(current)
+            self._note_resharding(current.generation)
+            self._weigh(
+                current.generation.whole_bytes, is_estimate=current.generation.held is not None
+            )
+            self._metrics.builds += 1
+            self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
+            log.debug("built the column cache in %.2f s", loop.time() - self._build_began)
+            self._start_deriving(current.generation)
+        except DiskFull as error:
+            if not self._metrics.is_too_large:
+                log.warning("%s; free disk space, or Cypher has to read the store", error)
+            self._budget.report_shortage(of_disk=True)
+        except KotobaError as error:
+            log.debug("the column cache was not built: %s", error.detail)
+        finally:
+            self._failed_s = 0 if current else self._failed_s + loop.time() - self._build_began
+            pause_s = 0 if current else min(RETRY_S + FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
+            self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0
+            self._budget.trim()
+            try:
+                await self._files.abandon_draft()
+            finally:
+                self._building = None
+
+    def _note_resharding(self, generation: Generation) -> None:
+        """Log a change of the held partitions, and end a shortage that the former ones caused."""
+        if (held := generation.held) == self._held:
+            return
+        self._held, count = held, self._router.partitions.count
+        self._budget.clear_shortage()
+        log.info(
+            "the column cache of database %s is %s: "
+            "it has the properties of %d of %d partitions (%.1f MiB)",
+            self._database,
+            "whole again" if held is None else "sharded",
+            count if held is None else len(held),
+            count,
+            generation.property_bytes / (1 << 20),
+        )
+
+    async def _next(self, point: ReadPoint) -> _Current:
+        if (current := self._current) is None:
+            return await self._reopened(point) or await self._built(point)
+        if current.generation.omits_edges:  # only the store knows if they have been repaired
+            return await self._built(point)
+        if current.generation.held != self.sharding.held():
+            return await self._built(point)
+        return await self._compacted(current)
+
+    def _weigh(self, whole_bytes: float, *, is_estimate: bool) -> None:
+        """Report the size of the whole base. Estimates are calibrated by the last measurement.
+
+        Otherwise a server whose partitions are smaller than the others would take the graph for
+        small, and try to build it whole again and again.
+        """
+        if not is_estimate:
+            self._measured_bytes, self._skew = whole_bytes, 1.0
+        elif self._measured_bytes:
+            self._measured_bytes, self._skew = 0, max(self._measured_bytes / (whole_bytes or 1), 1)
+        whole_bytes *= self._skew
+        self.sharding.weigh("columns", whole_bytes, self._budget.bytes_max)
+
+    async def _reopened(self, point: ReadPoint) -> _Current | None:
+        """Apply rule 4. Return None if there are no files, or if they cannot be brought forward."""
+        cursor = ChangeCursor(self._router, self._epoch)
+        self._note_divergence()  # the cursor sees only later ones
+        if (found := await self._files.open(self._budget)) is None:
+            return None
+        generation, saved = found
+        self._budget.others.add(generation)
+        if generation.held is not None:  # it was too large before the restart
+            self._weigh(math.inf, is_estimate=True)
+        cursor.states = {partition: PartitionState(turn) for partition, turn in saved.turns.items()}
+        if not _continues(point, saved.watermark, saved.applied):
+            point = await self._now()
+        current = _Current(generation, cursor, point, saved.owner)
+        try:
+            if _continues(point, saved.watermark, saved.applied):
+                await self._advance(current, point)
+                self._metrics.reopenings += 1
+                return current
+        except (_Superseded, HistoryCollected, CacheFailed) as error:
+            if isinstance(error, NoRoom):
+                raise
+        log.info("the files of the column cache are out of date")
+        self._files.condemn()
+        return None
+
+    async def _builder(self, timestamp: Timestamp, held: frozenset[Partition] | None) -> Builder:
+        file, scratch = await self._files.create(timestamp, self._budget)
+        shard = Shard(self._router.partitions, held)
+        return Builder(timestamp, file, scratch, self._budget.resize_build, resting(), shard)
+
+    async def _built(self, point: ReadPoint) -> _Current:
+        """Read the store. A whole build that outgrows the budget may start again sharded."""
+        cursor, owner = ChangeCursor(self._router, self._epoch), self._files.owner()
+        builder = await self._builder(point.timestamp, held := self.sharding.held())
+        began = asyncio.get_running_loop().time()
+        for server, partitions in self._source.by_server(sorted(point.applied), point).items():
+            async with aclosing(
+                self._source.pages(server, partitions, point, None, cursor.states, held)
+            ) as pages:
+                async for page in pages:
+                    await builder.add(*visible_in(page, point.timestamp))
+                    if held is None and builder.size_bytes > self._budget.bytes_max:
+                        self._weigh(builder.size_bytes, is_estimate=False)
+                        if self.sharding.held() is not None:
+                            del builder
+                            return await self._built(point)
+                    if len(page.finished) < len(partitions):
+                        began = await rest(began)
+                        share = (len(cursor.states) + 1) / len(point.applied)
+                        self._build_ends = self._build_began + (began - self._build_began) / share
+        return _Current(await builder.finish(), cursor, point, owner)
+
+    async def _compacted(self, current: _Current) -> _Current:
+        old, cursor, point = current.generation, copy(current.cursor), current.point
+        with closing(GraphView(old, old.watermark, (), resting(), None)) as view:
+            builder = await self._builder(view.timestamp, old.held)
+            await compaction.merge(view, builder)
+        new = await builder.finish()
+        del builder
+        self._budget.resize_build(1)  # it can still be ended for its memory
+        self._budget.others.add(new)
+        view_of = partial(GraphView, new, new.floor, spend=resting(), log=None)
+        with suppress(NoRoom):
+            await compaction.carry_over(old, new, view_of, lambda: self._current is current)
+        return _Current(new, cursor, point, current.owner)
+
+    async def _derive_wanted(self, generation: Generation) -> None:
+        """Load a base that fits, and derive what short statements keep missing."""
+        with suppress(CacheFailed):
+            await generation.preload()
+            while generation.wanted and generation is self.latest:
+                if isinstance(wanted := generation.wanted.pop(), WantedGather):
+                    await self._gather_kind(wanted)
+                    continue
+                names = wanted.also_decoded
+                with closing(
+                    GraphView(generation, generation.watermark, names, resting(), None)
+                ) as view:
+                    if isinstance(wanted, WantedIndex):
+                        await view.index(wanted.labels, wanted.key, generation.held)
+                    else:
+                        await view.decode_kind(wanted.table, wanted.kind, wanted.key)
+        self._budget.trim()
+
+    async def _gather_kind(self, wanted: WantedGather) -> None:
+        assert self._current is not None
+        generation, point = self._current.generation, self._current.point
+        view = GraphView(generation, point.timestamp, (), resting(), None, self.gatherer(point))
+        with closing(view), suppress(KotobaError):  # statements gather what is still missing
+            await view.gather_kind(*wanted)
+
+
+def _continues(point: ReadPoint, watermark: Timestamp, applied: dict[Partition, int]) -> bool:
+    """Return True if a snapshot is at or after a saved one, in time and in every log."""
+    return (
+        point.timestamp >= watermark
+        and point.applied.keys() == applied.keys()
+        and all(point.applied[partition] >= index for partition, index in applied.items())
+    )
+
+
+async def _apply(change: Callable[[Version], None], versions: list[Version]) -> None:
+    """Append versions. Readers ignore them until the watermark moves, so this may yield."""
+    async for some in in_slices(versions, _CHANGES_PER_TURN):
+        for version in some:
+            change(version)

@@ -1,0 +1,330 @@
+"""The search indexes of one database on one server, and the background work that keeps them ready.
+
+For each index of the local catalog a task follows the change log, moves new entries into the
+library's index, releases old rows and writes the saved copy. No search depends on it: a statement
+advances the index to its own snapshot.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from functools import partial
+from math import inf
+from typing import Final, NamedTuple
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.metrics import SearchMetrics
+from cluster_core.common.supervision import spawn
+from cluster_core.coordinator.derived.search.feed import VersionFeed
+from cluster_core.coordinator.derived.search.local_index import Content, LocalIndex, Resources
+from cluster_core.coordinator.derived.search.memory import SearchMemory
+from cluster_core.coordinator.derived.sharding import Sharding
+from cluster_core.errors import KotobaError, Unavailable
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.replication.router import Router
+from cluster_core.search.saved import SavedCopies
+from cluster_core.search.workers import Workers
+
+__all__ = ["Population", "SearchIndexes"]
+
+log = logging.getLogger("kotoba.search")
+
+LOOK_EVERY_S: Final = 0.5
+"""The interval at which the catalog and the local replicas are checked for news."""
+REFRESH_EVERY_S: Final = 15.0
+"""An index is advanced this often without news, so that its change log is not collected."""
+RETAINED_MS: Final = 30_000
+"""Ended rows are kept this long, for the snapshots of open transactions."""
+FIRST_SAVE_S: Final = 2.0
+SAVE_EVERY_S: Final = 60.0
+SAVE_PAUSE: Final = 20
+"""The interval between saves grows by this many times the duration of the last one."""
+RESAVE_EVERY_S: Final = 3_600.0
+"""An unchanged index is saved this often, so that its copy stays within the history retention."""
+RELEASED_ROWS_MIN: Final = 1_000_000
+"""An index is rebuilt, to renumber its rows, once it has released this many plus ten times as many
+as are live.
+"""
+IDLE_S: Final = 30.0
+IDLE_SLOWDOWN: Final = 10
+"""A database other than the default, if unused for that long, looks so many times less often."""
+BUSY_PAUSE_S: Final = 0.001
+CRASH_PAUSE_S: Final = 10.0
+
+
+class Population(NamedTuple):
+    """The state of an index on this server: building, ready or failed."""
+
+    state: str
+    percent: float
+    failure: str = ""
+
+
+class SearchIndexes:
+    """Keeps a :class:`LocalIndex` for each search index in the catalog, within one budget."""
+
+    def __init__(
+        self,
+        table: IndexTable,
+        feed: VersionFeed,
+        workers: Workers,
+        saved: SavedCopies | None,
+        metrics: SearchMetrics,
+        bytes_max: int,
+        budget: MemoryBudget,
+        peers: list[SearchMemory],
+        sharding: Sharding,
+        router: Router,
+        *,
+        is_default: bool,
+    ) -> None:
+        self.workers: Final = workers
+        self.metrics: Final = metrics
+        self.local: Final[dict[int, LocalIndex]] = {}
+        self.sharding: Final = sharding
+        self.router: Final = router
+        self._unseen_bytes: float | None = 0.0
+        """The size by which an overflow has proven the extrapolation too low, once known."""
+        self._table = table
+        self._memory = SearchMemory(
+            budget, bytes_max, self._used_bytes, self._drop_historic, self._evict, peers
+        )
+        self._is_default = is_default
+        self._reported = 0, 0
+        """This database's share of the backlog and of the indexes that are too large."""
+        self._resources = Resources(
+            feed,
+            workers,
+            saved,
+            metrics,
+            self._memory,
+            sharding.held,
+            self._demand_sharding,
+            self._drop_outdated,
+        )
+        self._upkeep: dict[int, asyncio.Task[None]] = {}
+        self._is_closed = False
+
+    def _used_bytes(self, with_historic: bool) -> int:
+        return sum(index.size_bytes(with_historic) for index in self.local.values())
+
+    def _drop_historic(self) -> None:
+        for index in self.local.values():
+            index.historic = None
+
+    def _evict(self) -> None:
+        for index in self.local.values():
+            index.evict()
+
+    def _drop_outdated(self) -> None:
+        for index in self.local.values():
+            index.drop_outdated()
+
+    def _resume_failed(self) -> None:
+        """Retry an index that has gained room, unless a running build may need that room."""
+        indexes = self.local.values()
+        if all(index.current or index.is_paused or index.is_evicted for index in indexes):
+            for index in indexes:
+                if index.is_paused and index.has_gained_room:
+                    index.resume()
+                    return
+
+    def _demand_sharding(self, has_overflowed: bool) -> None:
+        self.sharding.weigh("search", inf, 0)
+        if has_overflowed:
+            self._unseen_bytes = None
+
+    def _weigh(self) -> None:
+        """Report the size that whole indexes would have, once it can be extrapolated.
+
+        Partitions may differ in size. Uncorrected, a server with small ones would overflow forever.
+        """
+        whole_bytes, count, is_exact = 0.0, self.router.partitions.count, True
+        for index in self.local.values():
+            content = index.current
+            if content is None or not content.cursor.states or content.structure.backlog:
+                return
+            whole_bytes += content.size_bytes * count / len(content.cursor.states)
+            is_exact &= content.held is None
+        share_bytes = max(self._memory.share_bytes, 0)
+        if is_exact or self._unseen_bytes is None:
+            self._unseen_bytes = 0 if is_exact else max(share_bytes - whole_bytes, 0)
+        self.sharding.weigh("search", whole_bytes + self._unseen_bytes, share_bytes)
+
+    def _slowdown(self) -> int:
+        is_idle = asyncio.get_running_loop().time() > self._memory.used_at + IDLE_S
+        return IDLE_SLOWDOWN if is_idle and not self._is_default else 1
+
+    def of(self, definition: IndexDefinition) -> LocalIndex:
+        """Return an index of the local catalog for a client, which counts as a use."""
+        self._memory.used_at = asyncio.get_running_loop().time()
+        index = self._started(definition)
+        index.is_evicted = False
+        if index.is_too_large and self._memory.evictable():
+            index.resume()
+        return index
+
+    def by_id(self, index: int) -> LocalIndex:
+        """Like :meth:`of` for a peer, whose catalog may be ahead. Raises Unavailable."""
+        for definition in self._table.cache().searches.values():
+            if definition.id == index:
+                return self.of(definition)
+        raise Unavailable("a replica does not know the search index")
+
+    def _started(self, definition: IndexDefinition) -> LocalIndex:
+        """Return the index for a definition of the local catalog, and start it if it is new."""
+        if (index := self.local.get(definition.id)) is None:
+            index = LocalIndex(definition, self._resources)
+            if self._is_closed:
+                index.close()
+                return index
+            self.local[definition.id] = index
+            self._table.has_searches.set()  # starts run(), even if the index is dropped at once
+            upkeep = _Upkeep(index, self._resources, self._slowdown).run()
+            self._upkeep[definition.id] = spawn(upkeep, name="search index upkeep")
+        return index
+
+    def population(self, definition: IndexDefinition) -> Population:
+        if definition.id not in self._table.cache().by_id:
+            return Population("building", 0.0)
+        if (index := self.of(definition)).valid() is not None:
+            return Population("ready", 100.0)
+        if index.is_too_large and index.is_paused:
+            return Population("failed", 0.0, index.too_large().detail)
+        return Population("building", min(round(100 * index.progress, 1), 99.9))
+
+    async def run(self) -> None:
+        """Follow the catalog, until cancelled."""
+        kept: set[int] | None = None
+        while True:
+            if self._table.has_replica:
+                declared = {
+                    it.id: self._started(it) for it in self._table.cache().searches.values()
+                }
+                for dropped in sorted(self.local.keys() - declared.keys()):
+                    await self._drop(dropped)
+                if kept != declared.keys() and (saved := self._resources.saved) is not None:
+                    kept = set(declared)
+                    await self.workers.background(partial(saved.keep_only, kept))
+            if not self._memory.has_room(for_historic=True):
+                self._drop_historic()
+            self._resume_failed()
+            self._weigh()
+            self._report()
+            await asyncio.sleep(LOOK_EVERY_S * self._slowdown())
+
+    def _report(self) -> None:
+        """Bring this database's share of the server's metrics up to date."""
+        indexes, metrics = self.local.values(), self.metrics
+        backlog = sum(index.current.structure.backlog for index in indexes if index.current)
+        too_large = sum(index.is_too_large for index in indexes)
+        metrics.size_bytes = self._memory.record()
+        metrics.backlog += backlog - self._reported[0]
+        metrics.too_large += too_large - self._reported[1]
+        self._reported = backlog, too_large
+
+    async def _drop(self, dropped: int) -> None:
+        tasks = [self._upkeep.pop(dropped), *self.local.pop(dropped).close()]
+        tasks[0].cancel()
+        self._memory.record()
+        self._unseen_bytes = 0
+        for index in self.local.values():
+            index.resume()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def close(self) -> None:
+        self._is_closed = True
+        for index in list(self.local):
+            await self._drop(index)
+        self._report()
+        self._memory.close()
+
+
+class _Upkeep:
+    """The background work of one index."""
+
+    def __init__(
+        self, index: LocalIndex, resources: Resources, slowdown: Callable[[], int]
+    ) -> None:
+        self._index = index
+        self._slowdown = slowdown
+        self._resources = resources
+        self._now = asyncio.get_running_loop().time
+        self._followed_at = self._saved_at = self._now()
+        self._save_due = self._now() + FIRST_SAVE_S
+
+    async def run(self) -> None:
+        while True:
+            pause_s = LOOK_EVERY_S
+            try:
+                await self._follow()
+                if (content := self._index.current) is not None:
+                    pause_s = await self._maintain(content)
+            except KotobaError as error:
+                log.debug("a search index will be advanced later: %s", error.detail)
+            except Exception:
+                log.exception("search index %d failed and is rebuilt", self._index.definition.id)
+                self._index.discard()
+                pause_s = CRASH_PAUSE_S
+            content = None  # a discarded index must not stay in memory
+            await asyncio.sleep(pause_s * self._slowdown() if pause_s == LOOK_EVERY_S else pause_s)
+
+    async def _follow(self) -> None:
+        index, waited_s = self._index, self._now() - self._followed_at
+        if (content := index.valid()) is None:
+            is_due = not (index.is_paused or index.is_evicted)
+        else:
+            refresh_s = REFRESH_EVERY_S * self._slowdown()
+            is_due = waited_s >= (LOOK_EVERY_S if content.cursor.has_news() else refresh_s)
+        if is_due:
+            del content
+            await index.at(await self._resources.feed.now())
+            self._followed_at = self._now()
+        await index.replace_if_due()
+        if self._now() > index.historic_used_at + RETAINED_MS / 1000:
+            index.historic = None
+
+    async def _maintain(self, content: Content) -> float:
+        """Do one step of maintenance, and return the pause before the next."""
+        rows, structure, resources = content.rows, content.structure, self._resources
+        if len(freed := rows.release(rows.watermark - first_of_ms(RETAINED_MS))):
+            await resources.workers.background(partial(structure.remove, freed))
+        if rows.released > RELEASED_ROWS_MIN + 10 * rows.live_count:
+            self._index.discard()
+            return 0.0
+        if structure.backlog:
+            await resources.workers.background(structure.maintain)
+            if structure.saves_maintenance:
+                content.saved_revision = None
+            if not self._index.find_room(content):
+                self._index.overflow()
+                return LOOK_EVERY_S
+        if resources.saved is not None and self._is_save_due(content):
+            await self._save(resources.saved, content)
+        return BUSY_PAUSE_S if structure.backlog else LOOK_EVERY_S
+
+    def _is_save_due(self, content: Content) -> bool:
+        """A backlog puts a save off, but not for ever."""
+        now = self._now()
+        if content.saved_revision == content.rows.revision:
+            return now >= self._saved_at + RESAVE_EVERY_S
+        return now >= self._save_due + SAVE_EVERY_S * bool(content.structure.backlog)
+
+    async def _save(self, saved: SavedCopies, content: Content) -> None:
+        if self._index.valid() is not content:
+            return
+        began, definition, revision = self._now(), self._index.definition, content.rows.revision
+        turns = {partition: state.turn for partition, state in content.cursor.states.items()}
+        divergences, image = self._resources.feed.divergences(), content.rows.image()
+        save = partial(saved.save, definition, divergences, turns, image, content.structure)
+        try:
+            await self._resources.workers.background(save)
+            content.saved_revision = revision
+        except (OSError, RuntimeError) as error:  # a library reports a full disk as the latter
+            log.warning("search index %d was not saved: %s", definition.id, error)
+        self._saved_at = self._now()
+        self._save_due = self._saved_at + SAVE_EVERY_S + SAVE_PAUSE * (self._saved_at - began)

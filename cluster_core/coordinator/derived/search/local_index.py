@@ -1,0 +1,490 @@
+"""One search index on this server: loads or builds it, and advances it to a statement's snapshot.
+
+One task at a time builds or advances the index. It belongs to no statement, so a timeout cannot
+tear it. A snapshot below the floor gets a separate index, built for that timestamp.
+
+In a sharded database the content has only the partitions of this server's replicas. That set is
+fixed: when the replicas move, a second task builds its replacement while it serves.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from cluster_core.common.memory import SMALL_BYTES
+from cluster_core.common.metrics import SearchMetrics
+from cluster_core.common.supervision import spawn
+from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.types import Partition, Timestamp
+from cluster_core.coordinator.derived.search.feed import VersionFeed
+from cluster_core.coordinator.derived.search.memory import SearchMemory
+from cluster_core.coordinator.derived.version_source import ChangeCursor, PartitionState
+from cluster_core.errors import (
+    HistoryCollected,
+    KotobaError,
+    NoLeader,
+    OutcomeUnknown,
+    TooLarge,
+    Unavailable,
+)
+from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
+from cluster_core.scan.host import ReadPoint
+from cluster_core.search.kinds import new_structure
+from cluster_core.search.rows import Change, VersionedRows
+from cluster_core.search.saved import SavedCopies
+from cluster_core.search.structure import Structure
+from cluster_core.search.workers import Workers
+
+__all__ = ["Content", "LocalIndex", "Resources"]
+
+log = logging.getLogger("kotoba.search")
+
+TOO_LARGE_PAUSE: Final = 100
+"""After a build that did not fit, the pause is a second plus this many times its duration."""
+RESUME_GROWTH: Final = 1.05
+"""That pause ends once the other indexes leave this many times the room that was too small."""
+REPLACE_AFTER_S: Final = 2.0
+"""Outdated content is replaced after this time plus that of its build, as more moves may follow."""
+_CHANGES_PER_TURN: Final = 1_000
+_ADD_US: Final = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Resources:
+    """The subsystems that all search indexes of a database share."""
+
+    feed: VersionFeed
+    workers: Workers
+    saved: SavedCopies | None
+    metrics: SearchMetrics
+    memory: SearchMemory
+    held: Callable[[], frozenset[Partition] | None]
+    """Returns the partitions that an index should have now, or None for all."""
+    demand_sharding: Callable[[bool], None]
+    """Turns sharding on if this server lacks a partition. The argument is True for an overflow."""
+    drop_outdated: Callable[[], None]
+    """Frees the content of every index that has other partitions than it should."""
+
+
+@dataclass(slots=True, eq=False)
+class Content:
+    """The rows of an index, their entries, and the history that they were read from."""
+
+    rows: VersionedRows
+    structure: Structure[Any, Any]
+    cursor: ChangeCursor
+    saved_revision: object = None
+    """The revision of the rows in the saved copy, or None if that is outdated."""
+    is_historic: bool = False
+    held: frozenset[Partition] | None = None
+    """The partitions whose rows it has, or None if the database was not sharded at its build."""
+    is_abandoned: bool = False
+    """It was outdated before it was finished, and gave up its room. Its build or load must end."""
+
+    @property
+    def size_bytes(self) -> int:
+        return self.rows.size_bytes + self.structure.size_bytes
+
+
+class _Stale(Exception):
+    """The content must be rebuilt: its history has changed or is collected, or it has no room."""
+
+
+class LocalIndex:
+    """The content of one search index over time."""
+
+    def __init__(self, definition: IndexDefinition, resources: Resources) -> None:
+        self.definition: Final = definition
+        self.current: Content | None = None
+        self.historic: Content | None = None
+        """The index of the latest search below the floor. It serves one timestamp."""
+        self.historic_used_at = 0.0
+        self.progress = 0.0
+        """The share of the partitions that the running build has read."""
+        self.is_too_large = False
+        self.is_closed = False
+        self.is_evicted = False
+        """It gave way to another database, and stays empty until a client uses it."""
+        self._resources = resources
+        self._feed = resources.feed
+        self._unfinished: list[Content] = []
+        self._task: asyncio.Task[KotobaError | None] | None = None
+        self._historic_task: asyncio.Task[KotobaError | None] | None = None
+        self._replacement: asyncio.Task[KotobaError | None] | None = None
+        self._outdated_at: float | None = None
+        self._held: frozenset[Partition] | None = None
+        """The partitions of the latest content, or of the latest attempt to build it."""
+        self._blank: Structure[Any, Any] | None = None
+        self._may_load = True
+        self._build_s = 0.0
+        self._paused_until = 0.0
+        self._failed_room_bytes = 0
+        """The room that the index had at its latest overflow."""
+        self._historic_failure: tuple[Timestamp, TooLarge] | None = None
+        """Kept for the next search of that snapshot: a peer's request may end before the build."""
+
+    def size_bytes(self, with_historic: bool) -> int:
+        unfinished = (it for it in self._unfinished if not it.is_abandoned)
+        contents = filter(None, (self.current, self.historic, *unfinished))
+        return sum(it.size_bytes for it in contents if with_historic or not it.is_historic)
+
+    @property
+    def _room_bytes(self) -> int:
+        """The memory that the other indexes leave to this one."""
+        return max(self._resources.memory.free_bytes + self.size_bytes(False), 0)
+
+    @property
+    def is_paused(self) -> bool:
+        is_early = asyncio.get_running_loop().time() < self._paused_until
+        return is_early and self._held == self._resources.held()
+
+    @property
+    def has_gained_room(self) -> bool:
+        """True if the other indexes leave more memory than at its latest overflow."""
+        return self._room_bytes > RESUME_GROWTH * self._failed_room_bytes
+
+    @property
+    def is_sharded(self) -> bool:
+        """True if a search needs other servers."""
+        return (self._resources.held() if self.current is None else self.current.held) is not None
+
+    @property
+    def is_outdated(self) -> bool:
+        """True if the content has other partitions than it should."""
+        return self.current is not None and self.current.held != self._resources.held()
+
+    def too_large(self, *, is_historic: bool = False) -> TooLarge:
+        """Return the error. The full size is unknown, because a build stops at the limit."""
+        memory = self._resources.memory
+        if is_historic:
+            room_bytes = max(memory.free_bytes, 0)
+        else:
+            room_bytes = self._failed_room_bytes if self.is_paused else self._room_bytes
+        return memory.too_large(
+            f"the index `{name_of(self.definition)}` does not fit the memory for search indexes: "
+            f"{'for an old snapshot, ' if is_historic else ''}it needs more than the "
+            f"{room_bytes:,} bytes that other indexes leave of {memory.limit_bytes:,}"
+        )
+
+    def closed(self) -> Unavailable:
+        return Unavailable(f"the index `{name_of(self.definition)}` was closed during a search")
+
+    def close(self) -> list[asyncio.Task[Any]]:
+        """Free the content, and return the cancelled tasks."""
+        self.is_closed, self.current, self.historic = True, None, None
+        tasks = list(filter(None, (self._task, self._historic_task, self._replacement)))
+        for task in tasks:
+            task.cancel()
+        return list(tasks)
+
+    def valid(self) -> Content | None:
+        """Return the current content, unless history may have changed under it."""
+        if self.current is not None and not self.current.cursor.is_valid():
+            self.discard()
+        return self.current
+
+    def discard(self) -> None:
+        self.current = self.historic = None
+
+    def drop_outdated(self) -> None:
+        """Free the content that has other partitions than it should, finished or not."""
+        if self.is_outdated:
+            self.discard()
+        for content in self._unfinished:
+            if not content.is_historic and content.held != self._resources.held():
+                content.is_abandoned = True
+
+    def evict(self) -> None:
+        """Free valid content. Its saved copy is valid too, and may be loaded again."""
+        if self.valid() is not None:
+            self.discard()
+            self.is_evicted = self._may_load = True
+
+    async def at(self, point: ReadPoint, patience_s: float | None = None) -> Content:
+        """Return content that serves ``point`` in this turn. Raises a KotobaError.
+
+        With ``patience_s``, a build that takes longer goes on, and this call raises Unavailable.
+        """
+        while not self.is_closed:
+            content = self.valid()
+            if content is None and self._replacement is not None and not self._replacement.done():
+                await _outcome(self._replacement, patience_s, is_own=False)
+            elif content is None or point.timestamp > content.rows.watermark:
+                is_idle = self._task is None or self._task.done()
+                if is_idle and content is not None and not content.cursor.stale(point):
+                    content.rows.settle(point.timestamp)
+                    return content
+                if is_idle and content is None and self.is_paused:
+                    raise self.too_large()
+                if is_idle:
+                    self._task = self._start(self._reach(content, point))
+                await _outcome(self._task, None if content else patience_s, is_own=is_idle)
+            elif point.timestamp >= content.rows.floor:
+                return content
+            elif (historic := self._historic_at(point, content.held)) is not None:
+                return historic
+            elif (failure := self._historic_failure) and failure[0] == point.timestamp:
+                self._historic_failure = None
+                raise failure[1]
+            else:
+                if is_idle := self._historic_task is None or self._historic_task.done():
+                    self._historic_task = self._start(self._build_historic(point, content.held))
+                await _outcome(self._historic_task, None, is_own=is_idle)
+        raise self.closed()
+
+    async def replace_if_due(self) -> None:
+        """Start to build the replacement of content that has been outdated for long enough."""
+        now = asyncio.get_running_loop().time()
+        if not self.is_outdated or (self._replacement is not None and not self._replacement.done()):
+            self._outdated_at = None
+        elif self._outdated_at is None:
+            self._outdated_at = now
+        elif now >= self._outdated_at + REPLACE_AFTER_S + self._build_s:
+            point = await self._feed.now()
+            if self.is_outdated:
+                self._replacement = self._start(self._reach(None, point))
+
+    async def blank(self) -> Structure[Any, Any]:
+        """Return an empty structure, which parses queries and searches extra entries."""
+        self._blank = self._blank or await self._structure()
+        return self._blank
+
+    def _historic_at(self, point: ReadPoint, held: frozenset[Partition] | None) -> Content | None:
+        content = self.historic
+        if content is None or content.rows.floor != point.timestamp or content.held != held:
+            return None
+        self.historic_used_at = asyncio.get_running_loop().time()
+        return content if content.cursor.is_valid() else None
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[KotobaError | None]:
+        async def run() -> KotobaError | None:
+            try:
+                await work
+            except OutcomeUnknown as error:  # nothing was written, so the statement may be retried
+                return NoLeader(error.detail)
+            except KotobaError as error:
+                return error.with_traceback(None)  # its frames would keep the content in memory
+            return None
+
+        task = spawn(run(), name="search index update")
+        task.add_done_callback(lambda _: work.close())  # it may be cancelled before it starts
+        return task
+
+    async def _reach(self, content: Content | None, point: ReadPoint) -> None:
+        try:
+            if content is not None:
+                await self._advance(content, point)
+            else:
+                await self._open(point)
+        except _Stale:
+            if self.current is content:
+                self.discard()
+        except TooLarge:
+            self.overflow()
+            if self.is_paused:
+                raise
+        except KotobaError:
+            raise
+        except Exception:
+            self.discard()  # a part of the changes may have been applied
+            raise
+
+    async def _open(self, point: ReadPoint) -> None:
+        now = asyncio.get_running_loop().time
+        began = now()
+        try:
+            if (content := await self._loaded(point)) is None:
+                self._held = self._resources.held()
+                content = await self._built(point, self._held)
+            if content.is_abandoned:
+                raise _Stale
+            self.current, self._held = content, content.held
+            self.is_too_large = False
+        finally:
+            self._build_s = now() - began
+
+    def overflow(self) -> None:
+        """Give up the content because it does not fit, and pause before another build of it."""
+        self.discard()
+        self._resources.demand_sharding(True)
+        if self._held != self._resources.held():
+            return
+        if not self.is_too_large:
+            log.warning("%s", self.too_large().detail)
+        self.is_too_large, self._failed_room_bytes = True, self._room_bytes
+        self._paused_until = asyncio.get_running_loop().time() + 1 + TOO_LARGE_PAUSE * self._build_s
+
+    def resume(self) -> None:
+        """End the pause after an overflow, because memory has become free."""
+        self._paused_until = 0.0
+
+    def find_room(self, content: Content, more_bytes: int = 0) -> bool:
+        """Return True if content fits, if need be in place of outdated content."""
+        memory = self._resources.memory
+        fits = memory.has_room(more_bytes, for_historic=content.is_historic)
+        if fits or content.is_historic:
+            return fits
+        self._resources.drop_outdated()
+        return memory.has_room(more_bytes)
+
+    def _require_room(self, content: Content, more_bytes: int = 0) -> None:
+        fits = not content.is_abandoned and self.find_room(content, more_bytes)
+        if content.is_abandoned:  # possibly by that call
+            raise _Stale
+        if not fits:
+            raise self.too_large(is_historic=content.is_historic)
+
+    # Advancing.
+
+    async def _advance(self, content: Content, point: ReadPoint) -> None:
+        """Apply the changes up to ``point``. If they cannot all be read, none is applied."""
+        states = dict(content.cursor.states)
+        try:
+            changes = await self._changes(content, point, states)
+            if not content.cursor.is_continued_by(states):
+                raise _Stale
+            while changes:
+                await self._apply(content, changes.pop(0))
+                if changes:
+                    await asyncio.sleep(0)
+        except (HistoryCollected, TooLarge):  # a build has no ended rows, so it may fit
+            raise _Stale from None
+        content.rows.settle(point.timestamp)
+        content.cursor.states = states
+
+    async def _changes(
+        self, content: Content, point: ReadPoint, states: dict[Partition, PartitionState]
+    ) -> list[list[Change]]:
+        """Return the changes of indexed content, in batches."""
+        rows, stale = content.rows, content.cursor.stale(point)
+        changes, digests, size = list[Change](), dict[bytes, bytes](), 0
+        pages = self._feed.changes(
+            self.definition, content.structure, stale, point, rows.watermark, states
+        )
+        async with aclosing(pages):
+            async for page in pages:
+                for change in page:
+                    if change.digest != digests.get(change.identity, rows.digest(change.identity)):
+                        digests[change.identity] = change.digest
+                        changes.append(change)
+                        size += change.size_bytes
+                if size:
+                    self._require_room(content, size // 2)  # floats take half
+                    await self._resources.memory.admit_changes(size // 2)
+        return list(in_chunks(changes, _CHANGES_PER_TURN))
+
+    async def _apply(self, content: Content, changes: list[Change]) -> None:
+        first_row = content.rows.count
+        if entries := content.rows.apply(changes):
+            add = partial(content.structure.add, first_row, entries)
+            await self._resources.workers.foreground(add, _ADD_US * len(entries))
+            self._require_room(content)
+            self._resources.memory.record()
+
+    # Building and loading.
+
+    async def _structure(self) -> Structure[Any, Any]:
+        """The first structure of a kind imports its library."""
+        return await self._resources.workers.foreground(partial(new_structure, self.definition))
+
+    async def _built(
+        self, point: ReadPoint, held: frozenset[Partition] | None, *, is_historic: bool = False
+    ) -> Content:
+        definition, cursor = self.definition, self._feed.start()
+        rows = VersionedRows(point.timestamp, of_relationships=definition.for_relationships)
+        content = Content(rows, await self._structure(), cursor, is_historic=is_historic, held=held)
+        partitions = sorted(point.applied if held is None else held)
+
+        def is_replacement() -> bool:
+            return self.current is not None and not is_historic
+
+        pages = self._feed.changes(
+            definition, content.structure, partitions, point, None, cursor.states
+        )
+        self._unfinished.append(content)
+        try:
+            async with aclosing(pages):
+                async for page in pages:
+                    size = sum(change.size_bytes for change in page) // 2
+                    if is_replacement():  # outdated content must not make the budget refuse it
+                        self.find_room(content, size + SMALL_BYTES)
+                    await self._resources.memory.admit_page(size)
+                    await self._apply(content, page)
+                    self.progress = len(cursor.states) / len(partitions)
+            # A replacement takes over once it is as fast as the content that still serves.
+            while is_replacement() and content.structure.backlog:
+                await self._resources.workers.background(content.structure.maintain)
+                self._require_room(content)
+        finally:
+            self._unfinished.remove(content)
+            self.progress = 0.0
+        rows.settle(point.timestamp)
+        self._resources.metrics.builds += 1
+        return content
+
+    async def _build_historic(self, point: ReadPoint, held: frozenset[Partition] | None) -> None:
+        self.historic = None
+        try:
+            self.historic = await self._built(point, held, is_historic=True)
+        except TooLarge as error:
+            self._historic_failure = point.timestamp, error.with_traceback(None)
+        self.historic_used_at = asyncio.get_running_loop().time()
+
+    async def _loaded(self, point: ReadPoint) -> Content | None:
+        """Return the saved copy, advanced beyond its watermark, which proves it is not stale.
+
+        It is not loaded after invalid content: whatever invalidates that invalidates its copy too.
+        """
+        saved, workers = self._resources.saved, self._resources.workers
+        if saved is None:
+            return None
+        may_load = self._may_load and not self._feed.has_seen_divergence
+        content = await self._load(saved, point) if may_load else None
+        self._may_load = False
+        if content is None:
+            await workers.background(partial(saved.remove, self.definition.id))
+        return content
+
+    async def _load(self, saved: SavedCopies, point: ReadPoint) -> Content | None:
+        cursor, structure = self._feed.start(), await self._structure()
+        load = partial(saved.load, self.definition, self._feed.divergences(), structure)
+        if (found := await self._resources.workers.background(load)) is None:
+            return None
+        rows, turns = found
+        cursor.states = {partition: PartitionState(turn) for partition, turn in turns.items()}
+        content = Content(rows, structure, cursor, rows.revision)
+        if point.timestamp < rows.watermark:
+            point = await self._feed.now()
+        if point.timestamp < rows.watermark or not turns.keys() <= point.applied.keys():
+            return None
+        if len(turns) < len(point.applied):  # the database was sharded before the restart
+            self._resources.demand_sharding(False)
+        if len(turns) < len(point.applied) or turns.keys() == self._resources.held():
+            content.held = frozenset(turns)
+        self._unfinished.append(content)
+        try:
+            self._require_room(content)
+            await self._advance(content, point)
+        except (_Stale, TooLarge):  # the graph may have shrunk since the copy was saved
+            return None
+        finally:
+            self._unfinished.remove(content)
+        return content
+
+
+async def _outcome(
+    task: asyncio.Task[KotobaError | None] | None, patience_s: float | None, *, is_own: bool
+) -> None:
+    """Wait for a task. Its error concerns only the caller whose snapshot it was reading."""
+    assert task is not None
+    await asyncio.wait([task], timeout=patience_s)
+    if not task.done():
+        raise Unavailable("a search index is still being built")
+    if is_own and not task.cancelled() and (error := task.result()) is not None:
+        raise error

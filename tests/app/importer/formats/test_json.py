@@ -1,0 +1,170 @@
+"""Tests of JSON arrays, the node-link form and APOC's exports."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import math
+
+import networkx as nx
+import pytest
+
+from kotoba_server.importer.formats import json_stream
+from tests.app.importer.formats.reading import graph, properties, read, refusal, tagged
+
+PEOPLE = [{"name": 'Zoë "NaN" ]}', "score": 1.5e300}, {"name": "Ben", "tags": ["a"], "ok": True}]
+
+
+def lines(values, **options):
+    return "\n".join(json.dumps(value, **options) for value in values)
+
+
+@pytest.fixture
+def saved(tmp_path):
+    def save(content, name="data.json"):
+        path = tmp_path / name
+        path.write_bytes(content.encode() if isinstance(content, str) else content)
+        return path
+
+    return save
+
+
+@pytest.mark.parametrize("name", ["a.json", "a.csv", "a"])
+@pytest.mark.parametrize(
+    "content",
+    [
+        json.dumps(PEOPLE),
+        json.dumps(PEOPLE, indent=2, ensure_ascii=False).encode("utf-8-sig"),
+        json.dumps(PEOPLE, ensure_ascii=False).encode("utf-16"),
+        gzip.compress(json.dumps(PEOPLE).encode(), mtime=0),
+        json.dumps({"count": 2, "errors": [], "people": PEOPLE, "next": None}),
+        json.dumps({"page": {"of": [1]}, "data": {"people": PEOPLE}}, indent=1),
+        lines(PEOPLE),
+        lines(PEOPLE, indent=2),
+    ],
+    ids=range(8),
+)
+def test_every_layout_gives_the_same_rows(saved, content, name):
+    assert properties(saved(content, name)) == PEOPLE
+
+
+@pytest.mark.parametrize("size", range(4, 60, 5))
+def test_rows_do_not_depend_on_where_the_buffer_ends(saved, size, monkeypatch):
+    path = saved(json.dumps({"n": -1.25e-10, "rows": PEOPLE * 5}, indent=1, ensure_ascii=False))
+    expected = read(path)
+    monkeypatch.setattr(json_stream, "_PIECE_BYTES", size)
+    assert read(path) == expected
+    assert [row.line for row in expected[:2]] == [4, 8]
+
+
+def test_an_invalid_element_fails_alone(saved):
+    path = saved(b'[{"a": 1, "a": 2}, 3, {"a": 99999999999999999999}, {"a": "\xff"}, {"a": NaN}]')
+    assert properties(path) == [
+        "the key 'a' occurs twice in one object",
+        "not an object",
+        "99999999999999999999 is an int outside of 64 bits",
+        "not UTF-8",
+        {},
+    ]
+
+
+@pytest.mark.parametrize(
+    ("content", "why"),
+    [
+        ('[{"a": 1},\n{"a": 2}', "line 2: invalid JSON: the file ends too early"),
+        ('[{"a": 1},\n]', "line 2: invalid JSON: expecting value at ']'"),
+        ('{"name": {"0": "Ada"}}', 'orient="records"'),
+        ("", "the file is empty"),
+        ("[" * 100_000, "nested too deeply"),
+    ],
+    ids=range(5),
+)
+def test_an_unreadable_file_is_refused(saved, content, why):
+    assert why in refusal(saved(content))
+
+
+def test_one_of_several_arrays_must_be_chosen(saved):
+    path = saved(json.dumps({"pets": [{"name": "Rex"}], "people": PEOPLE}))
+    assert "the arrays 'pets', 'people'; choose one" in refusal(path)
+    assert properties(f"{path}#people") == PEOPLE
+    assert "no array named 'cars'" in refusal(f"{path}#cars")
+
+
+@pytest.mark.parametrize("edges", ["links", "edges"])
+def test_the_node_link_form_is_a_graph(saved, edges):
+    made = nx.DiGraph([(0, (1, 2), {"weight": 2, "gap": math.nan})])
+    path = saved(json.dumps(nx.node_link_data(made, edges=edges), sort_keys=True))
+    assert graph(None, f"R={path}") == [
+        ("0", [], {"id": 0}),
+        ("[1,2]", [], {"id": [1, 2]}),
+        ("0", "R", "[1,2]", {"weight": 2}),
+    ]
+
+
+def test_nodes_without_ids_are_named_by_position(saved):
+    path = saved('{"nodes": [{"n": "a"}], "links": [{"source": 0, "target": 0, "type": "R"}]}')
+    assert graph(path) == [("0", [], {"n": "a"}), ("0", "R", "0", {})]
+
+
+HOME = {"crs": "wgs-84", "latitude": 52.5, "longitude": 13.4, "height": None}
+NODES = [
+    {"type": "node", "id": "0", "labels": ["A"], "properties": {"at": "2020-01-02", "home": HOME}},
+    {"type": "node", "id": "1"},
+]
+RELS = [{"id": "0", "type": "relationship", "label": "R", "start": NODES[0], "end": {"id": "1"}}]
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        lines(NODES + RELS),
+        lines(RELS + NODES, indent=1),
+        json.dumps(NODES + RELS),
+        json.dumps({"nodes": NODES, "rels": RELS}),
+        json.dumps({"nodes": {one["id"]: one for one in NODES}, "rels": {"0": RELS[0]}}),
+    ],
+    ids=range(5),
+)
+def test_an_apoc_export_is_a_graph(saved, content):
+    home = {"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}
+    assert graph(saved(content), columns=["at=at:date"]) == [
+        ("0", ["A"], {"at": tagged("date", "2020-01-02"), "home": home}),
+        ("1", [], {}),
+        ("0", "R", "1", {}),
+    ]
+
+
+def test_a_damaged_line_of_an_apoc_export_is_listed_once(saved):
+    rows = graph(saved(f'{lines(NODES)}\n{{"type": "rel\n{lines(RELS)}'))
+    assert [isinstance(row, str) for row in rows] == [False, False, True, False]
+
+
+def test_flat_objects_of_type_node_are_not_an_apoc_export(saved):
+    flat = [{"type": "node", "id": 1, "lat": 1.5}]
+    assert properties(saved(json.dumps(flat))) == flat
+
+
+@pytest.mark.parametrize(
+    ("content", "what"),
+    [
+        (b"%PDF-1.7\n", "a PDF document"),
+        (b"SQLite format 3\0", "an SQLite database"),
+        (b"<!DOCTYPE html>\n<html><body>", "an HTML page"),
+        (b"<?xml version='1.0'?><gexf>", "GEXF"),
+        (b"<people><person/></people>", "XML other than GraphML"),
+        (b"graph [\n node [", "GML"),
+    ],
+)
+def test_an_unsupported_format_is_named(saved, content, what):
+    assert f"it is {what}" in refusal(saved(content, "a.csv"))
+
+
+@pytest.mark.parametrize("name", ["[no]", "<no>", "{no}", "PAR1", "ORC", "graph"])
+def test_a_csv_header_is_not_mistaken_for_another_format(saved, name):
+    assert properties(saved(f"{name},b\n1,2\n", "a.csv")) == [{name: "1", "b": "2"}]
+
+
+def test_a_given_encoding_applies_to_an_array(tmp_path):
+    path = tmp_path / "a.json"
+    path.write_bytes('[{"name": "Zoë"}]'.encode("cp1252"))
+    assert properties(path, encoding="cp1252") == [{"name": "Zoë"}]

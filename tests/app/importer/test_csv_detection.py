@@ -1,0 +1,181 @@
+"""Tests that a CSV file, however it was saved, reads like a clean one or is refused by cause."""
+
+from __future__ import annotations
+
+import gzip
+from contextlib import closing
+from hashlib import sha256
+
+import pytest
+
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow
+from kotoba_server.importer.model.sources import Source
+from kotoba_server.importer.reading import Reading
+from tests.app.importer.planned import planned, rows_of
+
+CLEAN = "id,name,n:int\np1,Zoë,1\np2,Ben,2\n"
+PEOPLE = [{"id": "p1", "name": "Zoë", "n": 1}, {"id": "p2", "name": "Ben", "n": 2}]
+
+
+def read(folder, content, name="a.csv", **reading):
+    """Return the properties of each row, or the line of a row that fails."""
+    rows = rows_of(folder, {name: content}, [name], **reading)
+    return [row.line if isinstance(row, BadRow) else row.properties for row in rows]
+
+
+@pytest.mark.parametrize(
+    ("content", "note"),
+    [
+        (CLEAN.encode("utf-8-sig"), ""),
+        (CLEAN.encode("utf-16"), "UTF-16"),
+        (CLEAN.encode("utf-16-be"), "UTF-16-BE"),
+        (CLEAN.encode("utf-32"), "UTF-32"),
+        (CLEAN.encode("cp1252"), "cp1252, as in 'Zoë'"),
+        (CLEAN.replace("\n", "\r"), "CR"),
+        (CLEAN.replace("\n", "\r\r\n"), ""),
+        (CLEAN.replace(",", ";"), "delimiter ';'"),
+        (CLEAN.replace(",", "|"), "delimiter '|'"),
+        (CLEAN.replace(",", "\t"), "delimiter tab"),
+        ("sep=^\n" + CLEAN.replace(",", "^"), "delimiter '^'"),
+        (CLEAN.replace(",", ", "), "spaces after"),
+        (CLEAN.replace(",", "  , "), "spaces around"),
+        (CLEAN.replace("\n", ",\n"), ""),
+        ("id,name,n:int\np1,Zoë,1,\np2,Ben,2,\n", ""),
+        ("Staff list\n\n" + CLEAN, "header in line 3"),
+        ("Staff list,,\n,,\n" + CLEAN, "header in line 3"),
+        ("Staff list,March 2024,draft\n" + CLEAN, "header in line 2"),
+        ("# by hand\n" + CLEAN.replace("p2", "# a, b, c\np2"), "begin with '# '"),
+        (CLEAN.replace("p2", ",,\n  \n\nid,name,n:int\np2") + ",,\n", ""),
+        (CLEAN.replace("p1", ",,(kg)\np1"), "units in line 2"),
+        (CLEAN.replace("p1", "-,-,kg\np1"), "units in line 2"),
+        (CLEAN + "Total,,3\n,,\n", "footer 'Total,,3' in line 4"),
+        (f"```csv\n{CLEAN}```\n", "footer"),
+        (",id,name,n:int\n0,p1,Zoë,1\n1,p2,Ben,2\n", "numbers the rows"),
+        ("'id','name','n:int'\n'p1','Zoë',1\n'p2','Ben',2\n", "single quotes"),
+    ],
+)
+def test_a_saved_form_reads_like_the_clean_file(tmp_path, content, note):
+    ((source, rows),) = planned(tmp_path, {"a.csv": content}, ["a.csv"])
+    assert [(row.key[1], row.properties) for row in rows] == [(p["id"], p) for p in PEOPLE]
+    assert note in "; ".join(source.notes)
+
+
+@pytest.mark.parametrize(
+    ("content", "rows"),
+    [
+        ("country,2019\nChad,12\n", [{"country": "Chad", "2019": "12"}]),
+        ("hex,name\n#f00,red\n", [{"hex": "#f00", "name": "red"}]),
+        ("word,use\nname,noun\n", [{"word": "name", "use": "noun"}]),
+        ("# of pets,name\n2,Ada\n", [{"# of pets": "2", "name": "Ada"}]),
+        ("A b,C\nid,int\nage,int\n", [{"A b": "id", "C": "int"}, {"A b": "age", "C": "int"}]),
+        ("a,b\n,NA\nx,1\n", [{"b": "NA"}, {"a": "x", "b": "1"}]),
+        ("tags\na;b\nc;d\n", [{"tags": "a;b"}, {"tags": "c;d"}]),
+        ("firm,home\nTotal,Paris\n", [{"firm": "Total", "home": "Paris"}]),
+        ('id,at\n1,"Main St\nEly, UK"\n', [{"id": "1", "at": "Main St\nEly, UK"}]),
+        ('id,say\n1,"a \\"b\\" c"\n', [{"id": "1", "say": 'a "b" c'}]),
+    ],
+)
+def test_data_is_not_mistaken_for_layout(tmp_path, content, rows):
+    assert read(tmp_path, content) == rows
+
+
+@pytest.mark.parametrize(
+    ("text", "encoding"),
+    [("Größe", "cp1252"), ("山田さくら", "cp932"), ("Анна Петрова", "cp1251")],
+)
+def test_a_code_page_is_found_late_in_a_file(tmp_path, text, encoding):
+    content = f"name\n{('x' * 999 + chr(10)) * 300}{text}\n".encode(encoding)
+    assert read(tmp_path, content)[-1] == {"name": text}
+
+
+def test_a_damaged_row_of_utf8_fails_alone(tmp_path):
+    assert read(tmp_path, CLEAN.encode() + b"p3,Ren\xe9,3\n") == [*PEOPLE, 4]
+
+
+@pytest.mark.parametrize(
+    ("content", "said", "option", "count"),
+    [
+        ("name\nDvořák\n".encode("cp1250"), "line 2 .* --encoding", {"encoding": "cp1250"}, 1),
+        ("1,Ada\n2,Ben\n", "line 1 looks like data.*--node-header", {"skip_lines": 0}, 1),
+        (CLEAN + "Total,,7\n", "line 4 .* --skip-footer 1", {"skip_footer": 1}, 2),
+        (CLEAN + ",,3\n", "line 4 .* --skip-footer 0", {"skip_footer": 0}, 3),
+        ('id,t\n1,"a\n2,b"\n', "line 2: .*--quote none", {"quote": "none"}, 2),
+        ('id,t\n1,"a\n2,b"\n', "--multiline-fields", {"multiline": True}, 1),
+        ('id,x:float\n1,"1,234"\n', "line 2, column x: .*--decimal", {"decimal": ","}, 1),
+        ("id,d:date\n1,1/2/2024\n", "line 2, column d: .*--date-f", {"date_format": "%d/%m/%Y"}, 1),
+    ],
+)
+def test_an_ambiguous_file_is_refused_with_its_option(tmp_path, content, said, option, count):
+    with pytest.raises(CommandFailed, match=f"a.csv: .*{said}"):
+        read(tmp_path, content)
+    assert list(map(type, read(tmp_path, content, **option))) == [dict] * count
+
+
+def test_stray_quotes_swallow_no_rows(tmp_path):
+    found = read(tmp_path, 'id,t\n1,"a\n2,b\n3,"c"\n4,"d\n5,e\n')
+    assert [row if isinstance(row, int) else row["t"] for row in found] == [2, "b", "c", 5, "e"]
+    found = read(tmp_path, 'id\tt\n1\t"a\n2\tb\n3\t12"\n4\t"x" y\n', "a.tsv")
+    assert [row["t"] for row in found] == ['"a', "b", '12"', '"x" y']
+
+
+def test_rows_that_quotes_join_late_in_a_file_are_each_listed(tmp_path):
+    content = "id,t\n" + "1,x\n" * 300 + '2,"a\n3,b\n4,c"\n5,d\n'
+    assert read(tmp_path, content)[300:] == [302, 303, 304, {"id": "5", "t": "d"}]
+
+
+def test_a_subtotal_and_a_value_without_a_column_are_listed(tmp_path):
+    assert read(tmp_path, CLEAN.replace("p2", "Subtotal,,1\np2")) == [PEOPLE[0], 3, PEOPLE[1]]
+    assert read(tmp_path, "name,\n" + "a,\n" * 9_000 + "b,c\n")[-1] == 9_002
+
+
+def test_a_decompression_bomb_is_refused(tmp_path):
+    with pytest.raises(CommandFailed, match="unpacks to more than 200 times"):
+        read(tmp_path, gzip.compress(b"a\n" * 9_000_000), "a.csv.gz")
+
+
+def test_a_quoted_empty_field_is_a_string_only_on_request(tmp_path):
+    content = ':ID,a,b,c:int,d\n1,"",,"","x,"",y"\n'
+    assert read(tmp_path, content, ignore_empty_strings=False) == [{"a": "", "d": 'x,",y'}]
+    assert read(tmp_path, content) == [{"d": 'x,",y'}]
+    assert read(tmp_path, '":ID","a"\n"1",""\n') == [{}]
+    assert read(tmp_path, ':ID,a\n1,""\n', ignore_empty_strings=True) == [{}]
+
+
+def test_a_header_file_applies_to_its_parts(tmp_path):
+    files = {"h.csv": ":ID;name\n", "p10.csv": "3;Cy\n", "p2.csv": ":ID;name\n2;Ben\n"}
+    found = rows_of(tmp_path, files, [r"h.csv,p\d+\.csv"])
+    assert [(row.key[1], row.properties["name"]) for row in found] == [("2", "Ben"), ("3", "Cy")]
+
+
+def test_an_apoc_export_has_nodes_and_edges(tmp_path):
+    content = (
+        '"_id","_labels","n","_start","_end","_type","n"\n"0",":A:B","x",,,,\n,,,"0","0","R","y"\n'
+    )
+    assert rows_of(tmp_path, {"a.csv": content}, ["a.csv"]) == [
+        NodeRow(2, ("", "0"), ["A", "B"], {"n": "x"}),
+        EdgeRow(3, ("", "0"), ("", "0"), "R", {"n": "y"}),
+    ]
+
+
+def test_ndjson_may_be_utf16(tmp_path):
+    content = '{"a": "ë"}\r\n\r\n{"a": 2}\r\n'.encode("utf-16")
+    assert read(tmp_path, content, "a.ndjson") == [{"a": "ë"}, {"a": 2}]
+
+
+async def test_identity_and_chunks_are_those_of_earlier_releases(tmp_path):
+    """They read a blank row as a node, so it counted toward a chunk."""
+    path = tmp_path / "a.csv"
+    path.write_bytes(content := b"id,n\n1,a\n,\n\n2,b\n3,c\n")
+    source = Source(path=path, kind="nodes", format="csv", detects_delimiter=True)
+    options = b'["nodes","csv",[],null,[],",",";"]'
+    assert await source.identity(lambda _: None) == sha256(options + content).digest()
+    with closing(Reading(source)) as reading:
+        lines = [[row.line for rows in one for row in rows] for one in reading.chunks(2, 99)]
+    assert lines == [[2], [5, 6]]
+
+
+def test_an_unquoted_comma_and_space_is_text_if_that_gives_the_row_its_width(tmp_path):
+    content = "id,at,town\n1,Mill,Ely\n2,12, High St,Ely\n3,a,b,c\n4,Quay,Rye\n"
+    assert read(tmp_path, content)[1:3] == [{"id": "2", "at": "12, High St", "town": "Ely"}, 4]
+    assert read(tmp_path, content, quote='"')[1:3] == [3, 4]

@@ -1,0 +1,85 @@
+"""Tests of type inference, and of notations that only a whole column shows."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.app.importer.planned import planned, rows_of
+
+
+def values(folder, cells, header="v", **reading):
+    content = f"id;{header}\n" + "".join(f"p{n};{cell}\n" for n, cell in enumerate(cells))
+    rows = rows_of(folder, {"a.csv": content}, ["a.csv"], **reading)
+    return [row.properties.get("v") for row in rows]
+
+
+def dates(kind, *texts):
+    return [{"/": {kind: text}} for text in texts]
+
+
+@pytest.mark.parametrize(
+    ("cells", "expected"),
+    [
+        (["1", "-20", "", "NULL"], [1, -20, None, None]),
+        (["1", "2.5", "1e-3"], [1.0, 2.5, 0.001]),
+        (["1985.0", ""], [1985, None]),
+        (["1.0", "2.0"], [1.0, 2.0]),
+        (["1.234", "2"], [1.234, 2.0]),
+        (["1,234", "2,5"], [1.234, 2.5]),
+        (["1,234", "1,234,567"], [1234, 1234567]),
+        (["TRUE", "false"], [True, False]),
+        (["1/2/2024", "13/2/2024"], dates("date", "2024-02-01", "2024-02-13")),
+        (["2024-03-01 12:30:00.000"], dates("localdatetime", "2024-03-01T12:30")),
+        (["2024-03-01T12:30Z"], dates("datetime", "2024-03-01T12:30Z")),
+    ],
+)
+def test_a_type_is_inferred(tmp_path, cells, expected):
+    assert repr(values(tmp_path, cells, infer_types=True)) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        ["12", "01234"],
+        ["+4930123"],
+        ["12E3"],
+        ["1", "9223372036854775808"],
+        ["0.5", "9007199254740993"],
+        ["0.12345678901234567891"],
+        ["1.5e999"],
+        ["192.168.100.200"],
+        ["NO", "NA"],
+        ["2024-02-30"],
+        ["1"] * 7_000 + ["x"],
+    ],
+)
+def test_codes_and_inexact_numbers_stay_text(tmp_path, cells):
+    assert values(tmp_path, cells, infer_types=True) == cells
+
+
+def test_a_late_value_decides_the_notation_of_a_typed_column(tmp_path):
+    assert values(tmp_path, ["1.234"] * 7_000 + ["2,5"], "v:float")[0] == 1234.0
+
+
+def test_options_give_null_markers_and_date_formats(tmp_path):
+    assert values(tmp_path, ["?", "NULL"], nulls=("?",)) == [None, "NULL"]
+    found = values(tmp_path, ["1/2/24"], "v:date", date_format="%m/%d/%y")
+    assert found == dates("date", "2024-01-02")
+
+
+def test_inferred_ids_still_match_edge_ends(tmp_path):
+    files = {"n.csv": "id\n1\n", "e.csv": "from,to\n1,1\n"}
+    node, edge = rows_of(tmp_path, files, ["n.csv"], ["R=e.csv"], infer_types=True)
+    assert (node.properties, node.key) == ({"id": 1}, edge.source)
+
+
+def test_inference_is_suggested_where_it_helps(tmp_path):
+    ((source, (row,)),) = planned(tmp_path, {"a.csv": "id,born,zip\n1,1985,01234\n"}, ["a.csv"])
+    assert row.properties["born"] == "1985"
+    assert source.hints == ("born stayed text; --infer-types finds numbers, booleans and dates",)
+
+
+def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
+    files = {"a.csv": "n\n1\nabout 2\n3\n"}
+    ((source, _),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
+    assert source.hints == ("n stayed text because of 'about 2' in line 3",)
