@@ -37,7 +37,7 @@ __all__ = [
     "sync_folder",
 ]
 
-FORMAT_VERSION: Final = 8
+FORMAT_VERSION: Final = 9
 """Incremented when older data becomes unreadable or older programs would misread new data.
 
 - 2: keys identify entities by 8 bytes.
@@ -47,6 +47,7 @@ FORMAT_VERSION: Final = 8
 - 6: the data that a restore stages in that family is stored by column.
 - 7: the features of cluster version 8 (``versions.py``).
 - 8: the data of format 7, in a cluster that uses the messages of cluster version 9.
+- 9: the features of cluster version 10.
 """
 
 FORMAT_AT_START: Final = 6

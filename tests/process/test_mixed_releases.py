@@ -26,10 +26,9 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PREVIOUS = "b302fe0"
-PREVIOUS_REPORTS = "0.1.0"
-"""The version that the previous release, 0.3.0, reports."""
-PREVIOUS_CLUSTER_VERSION = 8
+PREVIOUS = "aefab62"
+PREVIOUS_REPORTS = "0.4.0"
+PREVIOUS_CLUSTER_VERSION = 9
 PATIENCE_S = 120.0
 OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
 """Replicas compare their checksums every second, also across releases."""
@@ -47,10 +46,6 @@ def previous_release(tmp_path):
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         files.extractall(folder)
-    # It reads its version from the package metadata, and must not find that of this release.
-    metadata = folder / f"kotoba_db_cluster-{PREVIOUS_REPORTS}.dist-info" / "METADATA"
-    metadata.parent.mkdir()
-    metadata.write_text(f"Name: kotoba-db-cluster\nVersion: {PREVIOUS_REPORTS}\n")
     return folder
 
 
@@ -265,7 +260,7 @@ def test_mixed_releases_are_strictly_serializable_under_faults(previous_release,
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
-async def test_a_cluster_gets_a_second_database_once_it_is_upgraded(previous_release, tmp_path):
+async def test_a_database_created_during_an_upgrade_outlasts_it(previous_release, tmp_path):
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
     _, current = start_from(previous_release, cluster)
     recorder = Recorder(cluster.urls, reported_seed())
@@ -303,16 +298,13 @@ async def test_a_cluster_gets_a_second_database_once_it_is_upgraded(previous_rel
             async with asyncio.TaskGroup() as load:
                 load.create_task(recorder.run(3))
                 await serve_some_load()
-                for name in ("node1", "node2"):
-                    await restart(name, cluster.stop)
-                    refusal = await create(cluster.nodes[name].url)
-                    assert refusal.status_code == 422, refusal.text
-                    assert "needs cluster version 9" in refusal.json()["detail"]
-                await restart("node3", cluster.stop)
-                await asyncio.to_thread(until_the_version_rises, cluster)
+                await restart("node1", cluster.stop)
                 (await create(cluster.urls[0])).raise_for_status()
                 for url in cluster.urls:
                     await run(url, "shop", "CREATE (:Order)")
+                for name in ("node2", "node3"):
+                    await restart(name, cluster.stop)
+                await asyncio.to_thread(until_the_version_rises, cluster)
                 await restart("node1", cluster.kill)
                 recorder.stopping = True
             assert await count_orders("shop") == [[[3]]] * 3
