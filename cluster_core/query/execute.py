@@ -9,12 +9,12 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import NotFound, OutcomeUnknown
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.records import EDGE, VERTEX, decode_record, record_block
+from cluster_core.graph.model.work import record_work
 from cluster_core.query.by_key import KeyLookup, resolve_keys
 from cluster_core.query.paths import shortest_path
 from cluster_core.query.traverse import traverse
@@ -43,7 +43,6 @@ from cluster_core.scan.results import (
 )
 from cluster_core.scan.scans import count, find
 from cluster_core.scan.scatter_gather import Hop, ScatterGather, decode_rows
-from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import ExpandResult, HistoryResult, HistoryTask, Stored
 from cluster_core.storage import keys
 
@@ -202,9 +201,9 @@ async def _history(query: History, gather: ScatterGather) -> ResultBuilder:
     task = HistoryTask(named.partition, named.version.id, query.limit)
     result = await gather.ask(gather.node_of(named.partition), task, HistoryResult)
     rows: list[Row] = []
-    for chunk in in_chunks(result.versions, PAUSE_AFTER):
-        rows += [VersionRow(timestamp=each.timestamp, entity=_entity(each)) for each in chunk]
-        await asyncio.sleep(0)
+    for stored in result.versions:
+        rows.append(VersionRow(timestamp=stored.timestamp, entity=_entity(stored)))
+        await gather.spend(record_work(stored.record))
     return ResultBuilder(rows=rows, bound=result.bound)
 
 

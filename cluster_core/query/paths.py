@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace
 from itertools import accumulate
 from math import isinf
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 import msgspec
 
@@ -19,6 +19,7 @@ from cluster_core.common.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.model.cid import cid_text
+from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import INT_MAX, Value
 from cluster_core.scan.breadth_first import ReadBatch, Side, meet
@@ -30,7 +31,7 @@ from cluster_core.scan.scatter_gather import (
     Hop,
     ScatterGather,
     as_edge,
-    as_vertex,
+    decode_rows,
     flip,
     together,
 )
@@ -97,8 +98,8 @@ async def _answer(
     if not (_all_live(nodes) and _all_live(edges)):
         return ResultBuilder(rows=[])  # an eventual read may see an edge before its ends
     row = PathRow(
-        nodes=[as_vertex(stored) for stored in nodes if stored],
-        edges=[as_edge(stored) for stored in edges if stored],
+        nodes=cast("list[Vertex]", await decode_rows(filter(None, nodes))),
+        edges=cast("list[Edge]", await decode_rows(filter(None, edges))),
         length=length,
     )
     return ResultBuilder(rows=[row])

@@ -17,6 +17,7 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, id_of
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.work import record_slices
 from cluster_core.scan.plan import Traverse
 from cluster_core.scan.predicates import encode_where
 from cluster_core.scan.results import (
@@ -37,7 +38,6 @@ from cluster_core.scan.scatter_gather import (
     as_vertex,
     decode_rows,
 )
-from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Stored
 
 __all__ = ["traverse"]
@@ -250,12 +250,12 @@ class _VertexWalk(_Walk):
         found, bound = await self.records(VERTEX)
         via = await self._digests([place.link for place, _ in found if place.link])
         rows: list[Row] = []
-        for chunk in in_chunks(found, PAUSE_AFTER):
+        for run, work in record_slices([stored.record for _, stored in found]):
             rows += [
                 TraversedVertex(node=as_vertex(stored), depth=place.depth, via=via.get(place.link))
-                for place, stored in chunk
+                for place, stored in found[run]
             ]
-            await self.gather.spend(len(chunk))
+            await self.gather.spend(work)
         return ResultBuilder(rows=rows, bound=bound)
 
     async def _digests(self, links: Sequence[_Link]) -> dict[_Link, Digest | None]:
@@ -348,11 +348,12 @@ class _EdgeWalk(_Walk):
     async def answer(self) -> ResultBuilder:
         found, bound = await self.records(EDGE)
         rows: list[Row] = []
-        for chunk in in_chunks(found, PAUSE_AFTER):
+        for run, work in record_slices([stored.record for _, stored in found]):
             rows += [
-                TraversedEdge(edge=as_edge(stored), depth=place.depth) for place, stored in chunk
+                TraversedEdge(edge=as_edge(stored), depth=place.depth)
+                for place, stored in found[run]
             ]
-            await self.gather.spend(len(chunk))
+            await self.gather.spend(work)
         return ResultBuilder(rows=rows, bound=bound)
 
 

@@ -236,6 +236,7 @@ async def _read_out_records(task: ExpandTask, work: TaskContext, outs: Adjacency
             stored = work.read(places[place], outs.edges[place])
             await work.spend(1)
             if stored is not None and stored.record:
+                work.note_decoding(stored.record)
                 _keep_entry(kept, outs, place, record_properties(stored.record), holds, task.weight)
         kept.counts.append(len(kept.edges) - begin)
         at += count

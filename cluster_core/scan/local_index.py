@@ -215,14 +215,14 @@ def rows_in_order(
     for key, entities in values:
         yield None
         if len(key) >= VALUE_BYTES_MAX:
-            found = [
-                pair for each in entities if (pair := _load(access, partition, key, each, work))
-            ]
-            placed = [
-                (place_of(record_properties(pair[1])) + keys.entity_id(pair[0]) + here, *pair)
-                for pair in found
-            ]
-            yield from (row for row in sorted(placed) if row[0] > after)
+            placed: list[Row] = []
+            for each in entities:
+                if pair := _load(access, partition, key, each, work):
+                    placed.append((place_of(record_properties(pair[1])) + each + here, *pair))
+                yield None
+            for row in sorted(row for row in placed if row[0] > after):
+                work.note_decoding(row[2])  # by the caller's filter
+                yield row
             continue
         place = key.translate(COMPLEMENT) if order.descending else key
         for each in entities:

@@ -61,6 +61,9 @@ async def load(task: LoadTask, work: TaskContext) -> LoadResult:
         )
         if stored is not None and stored.record:
             weight += len(stored.record)
+            if task.where or task.weight is not None:
+                work.note_decoding(stored.record)
+                await work.yield_if_used_up()
             if not fits(stored.record):
                 stored = None
         size += _add_wanted(task, result, stored)

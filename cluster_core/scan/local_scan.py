@@ -77,7 +77,8 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
         if after is None:
             continue
         await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
-        for pairs, told in _entities_by_id(task, partition, after, work):
+        batches = _entities_by_id(task, partition, after, work)
+        for pairs, told in _in_runs(batches, work) if task.where else batches:
             await work.yield_if_used_up()
             decoded: list[dict[str, Value]] = []
             found = wanted.matching(pairs, decoded)
@@ -146,6 +147,17 @@ def _entities_by_id(
             yield work.load_all(partition, some), some[-1]
 
 
+def _in_runs(
+    batches: Iterable[tuple[_Pairs, EntityId]], work: TaskContext
+) -> Iterator[tuple[_Pairs, EntityId]]:
+    """Cut batches that will be decoded. Only the last run of a batch covers its last id."""
+    for pairs, last in batches:
+        left = len(pairs)
+        for run in work.decoding(pairs) if pairs else (pairs,):
+            left -= len(run)
+            yield run, b"" if left else last
+
+
 def _stored(pairs: Iterable[tuple[bytes, bytes]]) -> list[Stored]:
     return [
         Stored(entity, keys.TIMESTAMP_MAX - inverted, record)
@@ -180,10 +192,10 @@ def _in_any_order(
         begin = keys.table_prefix(group_of(partition), keys.ENTITY)
         for read, visible in work.batches(begin, keys.after(begin)):
             work.note(read, weight_of(visible))
-            yield visible
+            yield from work.decoding(visible)
         return
     for entries in entry_batches(access, kind, partition, work):
-        yield work.load_all(partition, map(entry_id, entries))
+        yield from work.decoding(work.load_all(partition, map(entry_id, entries)))
 
 
 async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
@@ -387,6 +399,7 @@ def _enter_values(
             for each in entities:
                 value = value_of(access, partition, key, each, work)
                 groups.add(order_key(value), value)
+                yield
         elif entities and key in groups:
             groups.add_more(key, len(entities))
         elif entities:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable
 from functools import partial
@@ -18,6 +17,7 @@ from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import properties_work, record_slices
 from cluster_core.scan.access_path import choose_access, labels_of
 from cluster_core.scan.cursor import encode_cursor, position_of
 from cluster_core.scan.local_scan import scan_position
@@ -57,8 +57,8 @@ async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBui
     horizons: list[bytes] = []
     for result in results:
         placed: list[_Found] = []
-        for chunk in in_chunks(result.rows, PAUSE_AFTER):
-            entities = await decode_rows(chunk)
+        for run, _ in record_slices([row.record for row in result.rows]):
+            entities = await decode_rows(chunk := result.rows[run])
             placed += [
                 _Found(place_of(entity), entity, len(row.record))
                 for entity, row in zip(entities, chunk, strict=True)
@@ -318,11 +318,10 @@ async def count(query: Count, gather: ScatterGather) -> ResultBuilder:
     bounds = {result.bound for _, result in asked}
     counts: dict[bytes, tuple[Value, int]] = {}
     for _, result in asked:
-        for chunk in in_chunks(result.groups, PAUSE_AFTER):
-            for value, number in chunk:
-                key = order_key(value)
-                counts[key] = (value, counts.get(key, (value, 0))[1] + number)
-            await asyncio.sleep(0)
+        for value, number in result.groups:
+            key = order_key(value)
+            counts[key] = (value, counts.get(key, (value, 0))[1] + number)
+            await gather.spend(properties_work({"": value}))
     if "groups" in bounds or len(counts) > groups_max:
         detail = f"group_by makes more than {groups_max} groups"
         raise TooLarge.beyond("query_rows_max", groups_max, detail)

@@ -23,6 +23,7 @@ from cluster_core.graph.indexes.unique import UniqueKey, lock_of
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
 from cluster_core.graph.model.records import EDGE, decode_record, decode_records
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import record_slices
 from cluster_core.scan.host import QueryHost, ReadAgain, ReadPoint
 from cluster_core.scan.local import run_task
 from cluster_core.scan.plan import Direction
@@ -55,7 +56,6 @@ __all__ = [
     "ScatterGather",
     "as_edge",
     "as_vertex",
-    "decode_chunk",
     "decode_rows",
     "flip",
     "together",
@@ -546,22 +546,24 @@ def _only_marked(entries: Adjacency, marks: list[bool], weights: list[Value]) ->
 async def decode_rows(
     versions: Iterable[Stored], decoded: Sequence[dict[str, Value]] = ()
 ) -> list[Entity]:
-    """Decode records, at about 2 µs each, yielding to the event loop after each full chunk.
+    """Decode records, yielding to the event loop after each full time slice.
 
     ``decoded`` has the properties of the leading versions, if they are known.
     """
-    entities: list[Entity] = []
+    entities, time_slice = list[Entity](), TimeSlice(PAUSE_AFTER)
     for chunk in in_chunks(versions, PAUSE_AFTER):
-        entities += decode_chunk(chunk, decoded[len(entities) : len(entities) + len(chunk)])
-        if len(chunk) == PAUSE_AFTER:
-            await asyncio.sleep(0)
+        records = list(map(_RECORD, chunk))
+        known = decoded[len(entities) : len(entities) + len(chunk)]
+        for run, work in record_slices(records):
+            entities += _decode_run(chunk[run], records[run], known[run])
+            await time_slice.spend(work)
     return entities
 
 
-def decode_chunk(versions: list[Stored], decoded: Sequence[dict[str, Value]] = ()) -> list[Entity]:
-    """Like :func:`decode_rows`, without yielding."""
+def _decode_run(
+    versions: list[Stored], records: list[bytes], decoded: Sequence[dict[str, Value]]
+) -> list[Entity]:
     ids, timestamps = map(_ID, versions), map(_TIMESTAMP, versions)
-    records = list(map(_RECORD, versions))
     if len(decoded) == len(versions):
         return list(map(decode_record, ids, timestamps, records, decoded))
     return decode_records(ids, timestamps, records)

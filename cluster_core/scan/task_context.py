@@ -21,6 +21,7 @@ from cluster_core.graph.model.records import (
     record_properties,
 )
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import SLICE_WORK, record_slices, record_work
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.predicates import predicate
 from cluster_core.scan.tasks import Budget, Stored
@@ -29,7 +30,7 @@ from cluster_core.storage.mvcc import last_value, visible_batches
 
 __all__ = ["PAUSE_AFTER", "RecordFilter", "TaskContext", "weight_of"]
 
-PAUSE_AFTER: Final = 500
+PAUSE_AFTER: Final = SLICE_WORK
 """Stored pairs between yields: about 2 ms, at 3 to 5 µs per decoded record."""
 _PAIR_BYTES: Final = 2048
 """A pair counts once more per this many bytes, so a 1 MiB record uses a whole time slice."""
@@ -110,6 +111,16 @@ class TaskContext:
         self.scanned += pairs
         self.time_slice.work += pairs + weight // _PAIR_BYTES
 
+    def note_decoding(self, record: bytes) -> None:
+        """Count the work of decoding ``record``, beyond that of reading a pair."""
+        self.time_slice.work += record_work(record) - 1
+
+    def decoding(self, pairs: _Pairs) -> Iterator[_Pairs]:
+        """Cut pairs that will be decoded into runs, and count each. The caller yields between."""
+        for run, work in record_slices(list(map(_VALUE, pairs)), max(PAUSE_AFTER, len(pairs))):
+            self.time_slice.work += work - (run.stop - run.start)
+            yield pairs[run]
+
     async def yield_if_used_up(self) -> None:
         await self.time_slice.yield_if_used_up()
 
@@ -169,7 +180,8 @@ class TaskContext:
         pair = self.engine.first(DATA, begin, user_key + keys.ALL_VERSIONS)
         if pair is None or not pair[1]:
             return None
-        self.note(1, len(pair[1]))
+        self.note(1)
+        self.note_decoding(pair[1])
         return pair
 
     def load_all(self, partition: int, entities: Iterable[EntityId]) -> list[tuple[bytes, bytes]]:

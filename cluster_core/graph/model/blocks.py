@@ -67,6 +67,7 @@ __all__ = [
     "next_edge_block",
     "next_node_block",
     "steer",
+    "typed_values_max",
 ]
 
 NONCE_BYTES: Final = 16
@@ -357,6 +358,11 @@ _LINK_START: Final = bytes((0xD8, LINK_TAG))
 _ONE_KEY: Final = 0xA1
 _may_be_typed: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration|point)").search
 """Searching the bytes takes under a microsecond, far less than inspecting every list item."""
+
+
+def typed_values_max(encoded: bytes) -> int:
+    """Return an upper bound on the temporal values and points in ``encoded``."""
+    return encoded.count(_ONE_KEY) if _ONE_KEY in encoded and _may_be_typed(encoded) else 0
 
 
 def may_hold_point(block: bytes) -> bool:

@@ -46,11 +46,9 @@ from cluster_core.scan.scatter_gather import (
     Expansion,
     Hop,
     ScatterGather,
-    decode_chunk,
     decode_rows,
     together,
 )
-from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Stored, Task
 
 __all__ = ["KINDS", "SnapshotReader", "Take"]
@@ -518,16 +516,9 @@ def _loaded_bytes(stored: Stored | None, entity: Entity | None) -> int:
 
 
 async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
-    """Decode records, yielding to the event loop only between chunks."""
-    found: list[Entity | None] = []
-    for begin in range(0, len(records), PAUSE_AFTER):
-        if begin:
-            await asyncio.sleep(0)
-        some = records[begin : begin + PAUSE_AFTER]
-        live = decode_chunk([one for one in some if one is not None and one.record])
-        if len(live) == len(some):
-            found += live
-        else:
-            each = iter(live)
-            found += [next(each) if one is not None and one.record else None for one in some]
-    return found
+    """Decode records in time slices. An absent or deleted entity gives None."""
+    live = await decode_rows([stored for stored in records if stored is not None and stored.record])
+    if len(live) == len(records):
+        return list(live)
+    each = iter(live)
+    return [next(each) if stored is not None and stored.record else None for stored in records]
