@@ -36,7 +36,7 @@ def require_no_duplicate(view: View, edge: CreateEdge | PutEdge) -> None:
         if found is None or not found[1]:
             continue
         timestamp, record = found
-        if key_values(record_properties(record), edge.like) == wanted:
+        if key_values(record_properties(record, edge.like), edge.like) == wanted:
             entity = record_entity(key[-ID_BYTES:], record)
             alike.append((record_created_at(record, timestamp), entity))
     if alike:

@@ -69,6 +69,7 @@ from cluster_core.graph.indexes.definitions import (
     content_labels,
     entry_changes,
     entry_keys,
+    indexed_names,
 )
 from cluster_core.graph.model.blocks import (
     decode_block,
@@ -304,7 +305,9 @@ def _indexed_before(view: View, live: _Live) -> _Indexed:
     """Return the entries of an entity being deleted. Properties are decoded only for an index."""
     record = live.record
     labels = record_labels(record)
-    properties = record_properties(record) if view.indexes else {}
+    properties = (
+        record_properties(record, indexed_names(labels, view.indexes)) if view.indexes else {}
+    )
     found = entry_keys(
         view.group, record_kind(record), live.entity, labels, properties, view.indexes
     )

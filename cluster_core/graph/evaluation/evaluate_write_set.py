@@ -15,7 +15,7 @@ from cluster_core.graph.evaluation.key_ownership import evaluate_ownership
 from cluster_core.graph.evaluation.parts import Change, View, WriteSet
 from cluster_core.graph.evaluation.write_set_builder import index_ids
 from cluster_core.graph.indexes.constraints import check_record
-from cluster_core.graph.indexes.definitions import IndexState, entry_keys
+from cluster_core.graph.indexes.definitions import IndexState, entry_keys, indexed_names
 from cluster_core.graph.indexes.unique import index_of, is_edge_owner
 from cluster_core.graph.model.records import EDGE, record_entity, record_labels, record_properties
 from cluster_core.storage import keys
@@ -108,7 +108,9 @@ def _delete_edges(part: WriteSet, view: LeaderView) -> tuple[Writes, list[Change
 def delete_edge_record(key: bytes, record: bytes, view: View) -> tuple[Writes, Change]:
     """Return the tombstones for an edge's ENTITY ``key`` and index entries, and its change."""
     name, labels, indexes = keys.entity_id(key), record_labels(record), view.indexes
-    properties = record_properties(record) if labels[0] in indexes else {}
+    properties = (
+        record_properties(record, indexed_names(labels, indexes)) if labels[0] in indexes else {}
+    )
     entries = entry_keys(view.group, EDGE, name, labels, properties, indexes)
     writes = [(one, b"") for one in (key, *entries)]
     return writes, Change("delete_edge", record_entity(name, record), None, labels, labels)

@@ -54,7 +54,7 @@ class PredicateRead(msgspec.Struct, array_like=True, frozen=True):
             return False
         if self.labels and not self.admits(self.kind, record_labels(record)):
             return False
-        properties = record_properties(record) if self.ranges else {}
+        properties = record_properties(record, self.ranges) if self.ranges else {}
         return all(
             _is_within(value_key(properties.get(name)), ranges)
             for name, ranges in self.ranges.items()

@@ -90,7 +90,8 @@ def violations_of(
         for one in constraints.get(label, ())
         if one.for_relationships == is_edge
     ]
-    properties = record_properties(record) if applicable else {}
+    names = (name for constraint in applicable for name in properties_of(constraint))
+    properties = record_properties(record, names) if applicable else {}
     for one in applicable:
         if not is_satisfied(one, properties):
             yield one.id, violation(one, record_entity(id_of(name), record), properties)

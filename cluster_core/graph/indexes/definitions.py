@@ -25,7 +25,7 @@ leader applies all definitions in its log before it evaluates a write.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from types import MappingProxyType
 from typing import Any, Final
@@ -58,6 +58,7 @@ __all__ = [
     "has_node_keys",
     "has_rule",
     "indexed_by",
+    "indexed_names",
     "is_constraint",
     "is_enforced",
     "is_extended_constraint",
@@ -251,6 +252,13 @@ def entry_value(names: IndexedBy, properties: Mapping[str, Value]) -> bytes:
     if isinstance(names, str):
         return order_key(properties.get(names))[:VALUE_BYTES_MAX]
     return b"".join(order_key(properties.get(name)) for name in names)[:VALUE_BYTES_MAX]
+
+
+def indexed_names(labels: Sequence[str], indexes: Indexes) -> Iterator[str]:
+    """Yield the properties that :func:`entry_keys` reads."""
+    for label in labels:
+        for names, _ in indexes.get(label, ()):
+            yield from (names,) if isinstance(names, str) else names
 
 
 def entry_keys(

@@ -323,11 +323,12 @@ def decode_block(block: bytes) -> dict[str, Any]:
     return content  # type: ignore[no-any-return]  # every block is a map with text keys
 
 
-def decode_properties(encoded: bytes) -> dict[str, Value]:
+def decode_properties(encoded: bytes, wanted: Iterable[str] | None = None) -> dict[str, Value]:
     """The inverse of :func:`encode_properties`.
 
     libipld is several times faster than cbor2, but it returns links as bytes, and refuses CBOR that
-    is not canonical.
+    is not canonical. With ``wanted``, the other properties may be left out, which saves parsing
+    their temporal values.
     """
     properties: dict[str, Any]
     if encoded.find(_LINK_START) >= 0:  # faster than ``in``
@@ -338,11 +339,15 @@ def decode_properties(encoded: bytes) -> dict[str, Value]:
         except ValueError:
             properties = loads(encoded, tag_hook=_read_link)
     if _ONE_KEY in encoded and _may_be_typed(encoded):
+        if wanted is not None:
+            properties = {name: properties[name] for name in wanted if name in properties}
         _read_typed(properties)
     return properties
 
 
-def decode_all_properties(encoded: list[bytes]) -> list[dict[str, Value]]:
+def decode_all_properties(
+    encoded: list[bytes], wanted: Sequence[str] | None = None
+) -> list[dict[str, Value]]:
     """Like :func:`decode_properties` for each item. They are decoded as one CBOR array."""
     joined = b"".join(encoded)
     if len(encoded) > 1 and joined.find(_LINK_START) < 0 and not _may_be_typed(joined):
@@ -350,7 +355,7 @@ def decode_all_properties(encoded: list[bytes]) -> list[dict[str, Value]]:
         with suppress(ValueError):
             decoded: Any = decode_dag_cbor(bytes((count[0] | _ARRAY,)) + count[1:] + joined)
             return decoded  # type: ignore[no-any-return]
-    return list(map(decode_properties, encoded))
+    return list(map(decode_properties, encoded, repeat(wanted)))
 
 
 _ARRAY: Final = 0x80

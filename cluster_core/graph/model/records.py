@@ -20,8 +20,9 @@ versions carry the resolved time. An empty value is the tombstone of a deleted e
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from itertools import repeat
 from struct import Struct
 from typing import Final
 
@@ -41,6 +42,7 @@ from cluster_core.graph.model.blocks import (
     first_edge_block,
     first_node_block,
     linked_digest,
+    next_edge_block,
     next_node_block,
 )
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
@@ -149,6 +151,12 @@ _LATER_VERTEX: Final = re.compile(
     b".{32}".join(map(re.escape, (*_LINK_NAMES, _LABELS_NAME))), re.DOTALL
 ).match
 """Matches a vertex's later block up to its labels."""
+_MARK: Final = b"\xf1" * DIGEST_BYTES
+_LATER_EDGE_HEAD, _LATER_EDGE_LINKS = (
+    re.compile(b"(.{32})".join(map(re.escape, part.split(_MARK))), re.DOTALL).match
+    for part in next_edge_block("", _MARK, _MARK, {}, _MARK, _MARK)[:-1].split(encode_label(""))
+)
+"""These match an edge's later block up to its label, and from there to its properties."""
 EDGE_FIXED: Final = (_EDGE_HEAD, *_EDGE_NAMES)
 """The constant bytes before label, nonce, source, target and properties in an edge's first
 block.
@@ -353,10 +361,23 @@ def _later_rest(record: bytes) -> tuple[bytes, bytes] | None:
     return record[labels:end], record[end + len(_PROPERTIES_NAME) :]
 
 
+def _later_edge(record: bytes) -> tuple[bytes, Digest, Digest, bytes] | None:
+    """Return the encoded label, the ends and the encoded properties of an edge's later version.
+
+    None if the block has another shape.
+    """
+    if (head := _LATER_EDGE_HEAD(record, _BLOCK)) is None:
+        return None
+    end = _end_of_text(record, head.end())
+    if (links := _LATER_EDGE_LINKS(record, end)) is None:
+        return None
+    return record[head.end() : end], links[2], links[3], record[links.end() :]
+
+
 def record_labels(record: bytes) -> tuple[str, ...]:
     """Return the labels of a record. An edge has exactly one."""
     if record[0] & _WHOLE:
-        if rest := _later_rest(record):
+        if rest := _later_rest(record) or _later_edge(record):
             return _decoded_labels(rest[0])
         content = decode_block(record[_BLOCK:])
         return tuple(content["labels"]) if record_kind(record) == VERTEX else (content["label"],)
@@ -370,35 +391,39 @@ def _decoded_labels(encoded: bytes) -> tuple[str, ...]:
     return (labels,) if type(labels) is str else tuple(labels)
 
 
-def record_properties(record: bytes) -> dict[str, Value]:
+def record_properties(record: bytes, wanted: Iterable[str] | None = None) -> dict[str, Value]:
+    """Decode the properties. With ``wanted``, the others may be left out."""
     if not record[0] & _WHOLE:
-        return decode_properties(_rest(record)[1])
-    if rest := _later_rest(record):
-        return decode_properties(rest[1])
+        return decode_properties(_rest(record)[1], wanted)
+    if rest := _later_rest(record) or _later_edge(record):
+        return decode_properties(rest[-1], wanted)
     properties: dict[str, Value] = decode_block(record[_BLOCK:])["properties"]
     return properties
 
 
-def all_properties(records: list[bytes]) -> Iterable[dict[str, Value]]:
+def all_properties(
+    records: list[bytes], wanted: Sequence[str] | None = None
+) -> Iterable[dict[str, Value]]:
     """Like :func:`record_properties` for each record.
 
     Small records are returned as a list, and their first versions are decoded together in half the
     time. Large ones are decoded on demand.
     """
     if sum(map(len, records)) > _TOGETHER_BYTES_MAX:
-        return map(record_properties, records)
+        return map(record_properties, records, repeat(wanted))
     firsts = decode_all_properties(
         [
             it[at + 2 + it[at] * 256 + it[at + 1] :]
             for it in records
             if it[0] < _WHOLE
             for at in (_REST[it[0]],)
-        ]
+        ],
+        wanted,
     )
     if len(firsts) == len(records):
         return firsts
     each = iter(firsts)
-    return [next(each) if it[0] < _WHOLE else record_properties(it) for it in records]
+    return [next(each) if it[0] < _WHOLE else record_properties(it, wanted) for it in records]
 
 
 def edge_ends(record: bytes) -> tuple[Digest, ...]:
@@ -407,6 +432,8 @@ def edge_ends(record: bytes) -> tuple[Digest, ...]:
         return ()
     if not record[0] & _WHOLE:
         return record[_SOURCE], record[_TARGET]
+    if edge := _later_edge(record):
+        return edge[1:3]
     content = decode_block(record[_BLOCK:])
     return linked_digest(content["source"]), linked_digest(content["target"])
 
@@ -417,6 +444,9 @@ def split_edge(record: bytes) -> tuple[str, bytes, bytes]:
     A first version is only sliced, in half a microsecond.
     """
     if record[0] & _WHOLE:
+        if edge := _later_edge(record):
+            label, source, target, properties = edge
+            return _decoded_labels(label)[0], id_of(source) + id_of(target), properties
         ends = b"".join(map(id_of, edge_ends(record)))
         return record_labels(record)[0], ends, encode_properties(record_properties(record))
     end = _EDGE_LABEL + record[_EDGE_LABEL - 2] * 256 + record[_EDGE_LABEL - 1]

@@ -125,7 +125,7 @@ async def _changes_of(
         if is_snapshot and not is_indexed:
             continue
         identity = keys.entity_id(entity) + b"".join(map(id_of, edge_ends(record)[:1]))
-        properties = record_properties(record) if is_indexed else {}
+        properties = record_properties(record, index.composite) if is_indexed else {}
         indexed = {name: properties[name] for name in index.composite if name in properties}
         if not indexed or (entry := structure.entry_of(indexed)) is None:
             changes.append(Change(identity, timestamp))
