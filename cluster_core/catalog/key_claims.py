@@ -40,6 +40,7 @@ from cluster_core.graph.indexes.unique import (
     unique_key,
 )
 from cluster_core.graph.model.records import all_properties, record_entity
+from cluster_core.graph.model.work import BACKFILL_WORK, record_slices
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.methods import Method
 from cluster_core.replication.replica import Replica
@@ -81,20 +82,28 @@ class ClaimBatch:
         self._read_at: Timestamp = keys.TIMESTAMP_MAX
         """Every change that a read has missed commits above this time."""
 
-    def read(self, replica: Replica, vertices: list[EntityId]) -> None:
-        """Add the claims of ``vertices``, which the label index has listed in this turn."""
+    def read(self, replica: Replica, vertices: list[EntityId]) -> list[EntityId]:
+        """Add the claims of ``vertices``, which the label index has listed in this turn.
+
+        Return the leading ones that were read, which are fewer if their records are large.
+        """
         undecided = (intent.prepared - 1 for intent in replica.intents.stored())
         self._read_at = min(self._read_at, replica.applied_timestamp, *undecided)
         prefix = keys.table_prefix(replica.group, keys.ENTITY)
         found = self._engine.firsts([prefix + vertex for vertex in vertices], b"")
         live = [pair for pair in found if pair[1]]
-        contents = all_properties([record for _, record in live])
+        records = [record for _, record in live]
+        run, _ = next(iter(record_slices(records, BACKFILL_WORK)))
+        if run.stop < len(live):
+            vertices = vertices[: vertices.index(keys.entity_id(live[run.stop][0]))]
+        contents = all_properties(records[run], self._index.unique)
         index, names, claims = self._index.id, self._index.unique, self._claims
-        for (stored, record), properties in zip(live, contents, strict=True):
+        for (stored, record), properties in zip(live[run], contents, strict=True):
             key = unique_key(index, [properties.get(name) for name in names])
             if key is not None:
                 vertex = record_entity(keys.entity_id(stored), record)
                 claims[partition_of_key(key, self._partitions)].append((key, vertex))
+        return vertices
 
     def requests(self) -> Iterator[_Request]:
         for partition, claims in self._claims.items():

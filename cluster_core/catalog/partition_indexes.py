@@ -38,6 +38,7 @@ from cluster_core.graph.indexes.definitions import (
     indexed_by,
     is_enforced,
     kinds_of,
+    properties_of,
 )
 from cluster_core.graph.model.records import (
     EDGE,
@@ -47,6 +48,7 @@ from cluster_core.graph.model.records import (
     record_labels,
     record_properties,
 )
+from cluster_core.graph.model.work import BACKFILL_WORK, record_work
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.waiters import ignore_outcome
@@ -239,11 +241,12 @@ class PartitionIndexes:
                 await asyncio.sleep(OVERLOAD_PAUSE_S)  # clients come first
                 continue
             locked: list[EntityId] = []
-            for entity in entities:
+            records = _leading_records(evaluation, entities)
+            for entity, record in records:
                 if evaluation.locks.conflict(_locks_of(evaluation, kind, entity), b""):
                     locked.append(entity)
                     continue
-                key = missing_entry(evaluation, definition, kind, entity)
+                key = missing_entry(evaluation, definition, kind, entity, record)
                 if key is not None:
                     draft.write(key, PRESENT, draft.timestamp)
             waits = [evaluation.locks.released(entity) for entity in locked[:1]]
@@ -255,7 +258,7 @@ class PartitionIndexes:
                     wait.cancel()
                     ignore_outcome(wait)
             await asyncio.sleep(0)
-            entities = locked
+            entities = entities[len(records) :] + locked
 
     async def validate(self, constraint: IndexDefinition) -> None:
         """Continue to check the existing entities against the rule of a constraint with a cursor.
@@ -270,8 +273,8 @@ class PartitionIndexes:
                 return
             entities = self.labelled(kind, label, cursor.valid_upto, ENTRIES_MAX)
             cursor.violation, cursor.is_valid = "", not entities
-            for entity in entities:
-                if violation := _violation(self.evaluation, constraint, entity):
+            for entity, record in _leading_records(self.evaluation, entities):
+                if violation := _violation(constraint, entity, record):
                     if not self.evaluation.locks.conflict(
                         _locks_of(self.evaluation, kind, entity), b""
                     ):
@@ -398,24 +401,34 @@ def _locks_of(
     return locks
 
 
-def _violation(evaluation: Evaluation, constraint: IndexDefinition, entity: EntityId) -> str:
-    """Describe how the newest version of an entity violates ``constraint``, if it does."""
-    record = evaluation.record(keys.entity(evaluation.group, entity))
+def _leading_records(
+    evaluation: Evaluation, entities: list[EntityId]
+) -> list[tuple[EntityId, bytes]]:
+    """Return as many entities as one step decodes, with their newest records, even in flight."""
+    found, work = [], 0
+    for entity in entities:
+        record = evaluation.record(keys.entity(evaluation.group, entity))
+        found.append((entity, record))
+        if (work := work + record_work(record)) >= BACKFILL_WORK:
+            break
+    return found
+
+
+def _violation(constraint: IndexDefinition, entity: EntityId, record: bytes) -> str:
+    """Describe how a version of an entity violates ``constraint``, if it does."""
     found = violations_of({constraint.label: (constraint,)}, entity, record) if record else ()
     return next((error.detail for _, error in found), "")
 
 
 def missing_entry(
-    evaluation: Evaluation, definition: IndexDefinition, kind: int, entity: EntityId
+    evaluation: Evaluation, definition: IndexDefinition, kind: int, entity: EntityId, record: bytes
 ) -> bytes | None:
-    """Return the index key that an entity lacks, if any, including writes in flight."""
-    found = evaluation.newest(keys.entity(evaluation.group, entity))
-    if found is None or not found[1]:
+    """Return the index key that an entity's newest ``record`` lacks, if any."""
+    if not record or record_kind(record) != kind or definition.label not in record_labels(record):
         return None
-    record = found[1]
-    if record_kind(record) != kind or definition.label not in record_labels(record):
-        return None
-    value = entry_value(indexed_by(definition), record_properties(record))
+    value = entry_value(
+        indexed_by(definition), record_properties(record, properties_of(definition))
+    )
     key = keys.valued(evaluation.group, definition.id, kind, value, entity)
     entry = evaluation.newest(key)
     return key if entry is None or not entry[1] else None

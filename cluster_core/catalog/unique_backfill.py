@@ -139,7 +139,7 @@ class UniqueBackfill:
                 page := partition.labelled(kind, index.label, after, min(room, PAGE_MAX))
             ):
                 if index.bulk_claims:
-                    batch.read(partition.replica, page)
+                    page = batch.read(partition.replica, page)
                 vertices += page
                 after, room = page[-1], room - len(page)
                 await asyncio.sleep(0)
@@ -236,7 +236,7 @@ def _claim_of(
     record = found[1]
     if definition.label not in record_labels(record):
         return None
-    properties = record_properties(record)
+    properties = record_properties(record, definition.unique)
     key = unique_key(definition.id, [properties.get(name) for name in definition.unique])
     if key is None:
         return None

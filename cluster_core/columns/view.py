@@ -52,6 +52,7 @@ from cluster_core.graph.model.blocks import decode_all_properties
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.model.records import all_properties, decode_records
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import SLICE_WORK, record_slices
 
 __all__ = ["Gathered", "GraphView", "values_in"]
 
@@ -59,7 +60,8 @@ S = TypeVar("S", bound=Sized)
 _Values = AsyncGenerator[tuple[Array, list[Any]], None]
 
 _DECODING_WORK: Final = 3
-_BYTES_PER_WORK: Final = 128
+_RUN_WORK: Final = 4 * SLICE_WORK
+"""Each run costs several array operations, so only runs of costly values are cut."""
 _TEXTS_PER_WORK: Final = 5
 _INDEXED_ROW_BYTES: Final = 64
 """The memory for a row while a value index is built."""
@@ -366,7 +368,7 @@ class GraphView:
         """Decode ``names``, and the statement's other properties that occur. Return all of them."""
         filled = dict.fromkeys(names)
         self.generation.file.budget.make_room(VALUE_BYTES * len(rows))
-        async with aclosing(self.properties(table, rows)) as runs:
+        async with aclosing(self.properties(table, rows, (*names, *self._names))) as runs:
             async for some, decoded in runs:
                 present = [other for other in self._names if other in decoded[0]]
                 for other in dict.fromkeys((*names, *present)):
@@ -417,15 +419,15 @@ class GraphView:
             yield rows[done:], values[done:].tolist()
 
     async def properties(
-        self, table: Table, rows: Array
+        self, table: Table, rows: Array, wanted: tuple[str, ...] | None = None
     ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
-        """Yield local rows in short runs, with all their properties."""
+        """Yield local rows in short runs, with the ``wanted`` properties or all."""
         decode = all_properties if table is self.vertices else decode_all_properties
         async with aclosing(table.payloads(rows)) as runs:
             async for some, payloads in runs:
-                yield some, list(decode(payloads))
-                size = sum(map(len, payloads))
-                await self.spend(_DECODING_WORK * len(some) + size // _BYTES_PER_WORK)
+                for run, work in record_slices(payloads, _RUN_WORK):
+                    yield some[run], list(decode(payloads[run], wanted))
+                    await self.spend(_DECODING_WORK * work)
 
     async def records(self, numbers: Array, bytes_max: int) -> list[Vertex] | None:
         """Decode vertices. Return None if they exceed that size, or one is foreign or absent."""
@@ -439,7 +441,11 @@ class GraphView:
         self.scanned += len(rows)
         written = table.written.take(rows).tolist()
         payloads = [payload async for _, some in table.payloads(rows) for payload in some]
-        return cast("list[Vertex]", decode_records(table.ids(numbers), written, payloads))
+        ids, vertices = table.ids(numbers), []
+        for run, work in record_slices(payloads, _RUN_WORK):
+            vertices += decode_records(ids[run], written[run], payloads[run])
+            await self.spend(_DECODING_WORK * (work - (run.stop - run.start)))
+        return cast("list[Vertex]", vertices)
 
     # Value indexes.
 

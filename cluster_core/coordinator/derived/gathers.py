@@ -32,6 +32,7 @@ from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.errors import NoLeader, OutcomeUnknown, Unavailable
 from cluster_core.graph.model.records import all_properties
 from cluster_core.graph.model.values import Value, encode_message, message_decoder
+from cluster_core.graph.model.work import SLICE_WORK, record_slices
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import decoded
 from cluster_core.scan.host import ReadPoint
@@ -157,10 +158,13 @@ class GatherServer:
 
     async def _from_store(self, request: GatherRequest) -> _Runs:
         ids = as_ids(np.frombuffer(request.ids, ">u8"))
+        time_slice = TimeSlice(SLICE_WORK)
         async with aclosing(self._source.records(request.point, request.partitions, ids)) as runs:
             async for records in runs:
-                values = values_in(all_properties(records), request.name)
-                yield list(map(brief, values)) if request.is_brief else values
+                for run, work in record_slices(records):
+                    values = values_in(all_properties(records[run]), request.name)
+                    yield list(map(brief, values)) if request.is_brief else values
+                    await time_slice.spend(work)
 
 
 def _joined(ids: Array) -> bytes:

@@ -14,7 +14,7 @@ from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
 from cluster_core.graph.model.point_gate import are_points_allowed
-from cluster_core.graph.model.values import encode_message, message_decoder
+from cluster_core.graph.model.values import encode_message, encode_within, message_decoder
 
 __all__ = [
     "are_scalars",
@@ -131,8 +131,7 @@ def _encode_with_rows(result: CypherResult, read_at: Timestamp) -> bytes | None:
         return None
     rows = with_elements(result.rows, _plain, lambda *steps: {_PATH: steps})
     answer = _StoredResult(list(result.columns), rows, result.effects, result.bound, read_at)
-    encoded = encode_message(answer)
-    return encoded if len(encoded) <= STORED_BYTES_MAX else None
+    return encode_within(answer, STORED_BYTES_MAX)
 
 
 def _plain(element: Element) -> Datum:

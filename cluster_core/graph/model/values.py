@@ -42,6 +42,7 @@ __all__ = [
     "decode_extension",
     "encode_extension",
     "encode_message",
+    "encode_within",
     "invalid",
     "message_decoder",
     "problem_of",
@@ -392,6 +393,31 @@ def decode_extension(code: int, data: memoryview) -> Link | Temporal | Point:
 
 encode_message: Final = msgspec.msgpack.Encoder(enc_hook=encode_extension).encode
 """Encodes any Struct that holds values as msgpack."""
+
+
+class _TooLong(Exception):
+    """Ends an encoding whose result would be discarded."""
+
+
+def encode_within(message: object, bytes_max: int) -> bytes | None:
+    """Like :data:`encode_message`, but return None beyond ``bytes_max``.
+
+    It gives up as soon as the extension values, which are the slow ones, exceed that size.
+    """
+    room = bytes_max
+
+    def encode_counted(value: Any) -> msgspec.msgpack.Ext:
+        nonlocal room
+        extension = encode_extension(value)
+        if (room := room - len(extension.data)) < 0:
+            raise _TooLong
+        return extension
+
+    try:
+        encoded = msgspec.msgpack.encode(message, enc_hook=encode_counted)
+    except _TooLong:
+        return None
+    return encoded if len(encoded) <= bytes_max else None
 
 
 @overload

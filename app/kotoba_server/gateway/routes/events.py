@@ -23,9 +23,18 @@ from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 from starlette.websockets import WebSocketState
 
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest, KotobaError
-from cluster_core.graph.model.events import ClusterEvent, Event, EventType, Resolved, SlowReader
+from cluster_core.graph.model.events import (
+    Change,
+    ClusterEvent,
+    Event,
+    EventType,
+    Resolved,
+    SlowReader,
+)
+from cluster_core.graph.model.work import record_work
 from kotoba_server.gateway.access.websockets import close_reason
 from kotoba_server.gateway.databases import served_by
 from kotoba_server.gateway.parsing.requests import PARAMETERS_MAX
@@ -124,13 +133,12 @@ async def _send(
     websocket: WebSocket, subscription: EventSubscription, selection: Selection
 ) -> None:
     last: Timestamp | None = None
-    sent = 0
+    time_slice = TimeSlice(MESSAGES_PER_TURN)  # a send yields only if the socket is full
     try:
         async for event in subscription:
             if selection.wants(event):
-                sent += 1
-                if sent % MESSAGES_PER_TURN == 0:  # a send yields only if the socket is full
-                    await asyncio.sleep(0)
+                record = event.record if isinstance(event, Change) else None
+                await time_slice.spend(record_work(record) if record else 1)
                 text = orjson.dumps(event_json(event)).decode()
                 async with asyncio.timeout(SEND_TIMEOUT_S):
                     await websocket.send_text(text)

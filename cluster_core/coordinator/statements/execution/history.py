@@ -14,7 +14,7 @@ from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.results import encode_observed
 from cluster_core.cypher.statements import CypherResult, Statement
 from cluster_core.errors import RequestError
-from cluster_core.graph.model.values import encode_message
+from cluster_core.graph.model.values import encode_within
 
 __all__ = ["History"]
 
@@ -38,11 +38,12 @@ class History:
             return True
         if not store.is_repeatable or (answer := encode_observed(result)) is None:
             return False
-        self._size_bytes += len(
-            encode_message([statement.text, dict(statement.parameters), answer])
-        )
+        kept = [statement.text, dict(statement.parameters), answer]
+        if (encoded := encode_within(kept, REPLAYED_BYTES_MAX - self._size_bytes)) is None:
+            return False
+        self._size_bytes += len(encoded)
         self._statements.append((statement, answer))
-        return self._size_bytes <= REPLAYED_BYTES_MAX
+        return True
 
     async def replay(self, context: StatementContext, store: SnapshotStore) -> None:
         """Run the statements on the new ``store``. Raises Conflict if any result differs."""

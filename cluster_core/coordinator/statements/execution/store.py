@@ -27,7 +27,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deadlines import in_ms, left_ms
 from cluster_core.common.deployment import Deployment
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
@@ -78,6 +78,7 @@ from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.files.files import CsvChunk, CsvFormat
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import properties_work
 from cluster_core.scan.plan import Direction, OrderBy
 
 __all__ = ["InnerTransaction", "SnapshotStore"]
@@ -583,13 +584,16 @@ class SnapshotStore:
 
     async def _copy(self, elements: Iterable[Element], copies: dict[int, Element]) -> None:
         """Copy the elements of a result. A read-only store needs no copies."""
-        for number, element in enumerate(elements, 1):
+        time_slice = TimeSlice(PAGE_MAX)
+        for element in elements:
             if self.snapshot_reader.read_tracker is None:
                 self.digest_of(element)  # raises if it was deleted
             elif id(element) not in copies:
                 copies[id(element)] = element_of(self.cids.record_of(element))
-            if number % (CREATIONS_PER_TURN if is_new(element) else PAGE_MAX) == 0:
-                await asyncio.sleep(0)
+                time_slice.work += properties_work(element.properties) - 1
+            time_slice.work += PAGE_MAX // CREATIONS_PER_TURN if is_new(element) else 1
+            if time_slice.is_used_up:
+                await time_slice.yield_now()
 
 
 def _with_ends(virtual: Element, own: Callable[[Node], Any]) -> Element:

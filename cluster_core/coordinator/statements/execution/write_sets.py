@@ -23,6 +23,7 @@ from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_record
+from cluster_core.graph.model.work import properties_work, record_work
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.txn.items import TransactionItem
 
@@ -32,8 +33,6 @@ FORWARDED_CHANGES_MAX: Final = 7
 """A larger transaction prefers a home that this server leads, so that its writes travel once."""
 ENTITIES_PER_TURN: Final = 500
 """Entities added between yields, at about 10 µs each."""
-BYTES_PER_ENTITY: Final = 512
-"""A block of this size counts as one more entity in a turn."""
 
 
 async def commit_item(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
@@ -112,7 +111,9 @@ async def _build(
             _add(builder, element.record, entity, block)
             written_values += values
             written_bytes += len(block)
-            time_slice.work += len(block) // BYTES_PER_ENTITY
+            time_slice.work += (
+                record_work(block) if block else properties_work(entity.properties)
+            ) - 1
         elif isinstance(element.record, Vertex):
             deleted.append(element.record)
         elif isinstance(element, Relationship) and not is_new(element):
@@ -128,7 +129,7 @@ async def _build(
     store.account.reserve_commit(written_bytes, len(store.changes.touched))
     for vertex in deleted:
         builder.delete_vertex(vertex)
-        await time_slice.spend(1)
+        await time_slice.spend(properties_work(vertex.properties))
     for key, owner in uniqueness.stale_owners.items():
         builder.displace(key, owner)
         await time_slice.spend(1)

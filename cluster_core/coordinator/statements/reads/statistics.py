@@ -16,10 +16,12 @@ from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.ports import Engine
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import record_kind, record_properties
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import SLICE_WORK, record_work
 from cluster_core.replication.router import Router
 from cluster_core.scan.plan import Where
 from cluster_core.scan.predicates import compile_where
@@ -123,7 +125,7 @@ class Sampler:
                 await asyncio.sleep(0)
         if not seen:
             return _UNKNOWN
-        return Sample(count * partitions.count / seen, self._properties(sorted(drawn)))
+        return Sample(count * partitions.count / seen, await self._properties(sorted(drawn)))
 
     def _first_of(self, group: GroupId, kind: int, label: str | None) -> tuple[float, list[bytes]]:
         """Return a partition's estimated count and its first ids."""
@@ -143,9 +145,9 @@ class Sampler:
         share = (1 + int.from_bytes(first[-1][0][-ID_BYTES:], "big")) / _IDS
         return len(ids) / share, ids
 
-    def _properties(self, drawn: list[tuple[EntityId, GroupId]]) -> list[dict[str, Value]]:
+    async def _properties(self, drawn: list[tuple[EntityId, GroupId]]) -> list[dict[str, Value]]:
         found: list[dict[str, Value]] = []
-        size = 0
+        size, time_slice = 0, TimeSlice(SLICE_WORK)
         for entity, group in drawn[:RECORDS_MAX]:
             _, record = mvcc.newest(self._engine, keys.entity(group, entity)) or (0, b"")
             size += len(record)
@@ -153,4 +155,5 @@ class Sampler:
                 break
             if record:
                 found.append(record_properties(record))
+                await time_slice.spend(record_work(record))
         return found

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Final, Literal, cast
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.results import load_record
@@ -35,6 +35,8 @@ _DEFAULT_HELD_MAX: Final = LimitConfig().query_held_max
 
 _WEIGHT_OF_WORK: Final = 8
 """Ten values, 40 floats or 4 kB of text, take about as much memory as this many empty elements."""
+_WEIGHT_PER_TURN: Final = 10_000
+"""Weighing so much takes about 2 ms."""
 
 
 def weight_of(properties: dict[str, Value] | None) -> int:
@@ -53,9 +55,15 @@ def weight_of_short(properties: dict[str, Value]) -> int:
     return _WEIGHT_OF_WORK * (len(properties) // 10)
 
 
-def weight_of_all(maps: list[dict[str, Value]]) -> int:
+async def weight_of_all(maps: list[dict[str, Value]]) -> int:
     """Return the total :func:`weight_of` of ``maps``."""
-    return sum(map(weight_of_short if _have_short_values(maps) else weight_of, maps))
+    if _have_short_values(maps):
+        return sum(map(weight_of_short, maps))
+    total, time_slice = 0, TimeSlice(_WEIGHT_PER_TURN)
+    for weight in map(weight_of, maps):
+        total += weight
+        await time_slice.spend(weight)
+    return total
 
 
 def _have_short_values(maps: list[dict[str, Value]]) -> bool:
@@ -94,6 +102,7 @@ class Elements:
         self._nodes: dict[EntityId, Node] = {}
         self._relationships: dict[bytes, Relationship] = {}
         self._weight = 0
+        self._weighing = TimeSlice(_WEIGHT_PER_TURN)
         account.owns(self._nodes.values(), self._relationships.values())
 
     def node(self, id: EntityId) -> Node:
@@ -139,6 +148,7 @@ class Elements:
         """Account for retaining ``properties``, or with a ``sign`` of -1 for dropping them."""
         if weight := weight_of(properties):
             self.weigh(sign * weight)
+            self._weighing.work += weight
             if not are_short(properties.values()):  # a weight has only half of the text
                 self.account.add(sign * (property_text_bytes(properties) // 2))
 
@@ -154,15 +164,28 @@ class Elements:
             self._read(element, entity)
         return element
 
-    def of_page(self, entities: list[Entity]) -> list[Element]:
+    async def of_each(self, entities: list[Entity]) -> list[Element]:
+        """Like :meth:`of` for each entity, in time slices."""
+        if not self.keeps:
+            return list(map(self.of, entities))
+        elements = []
+        for entity in entities:
+            elements.append(self.of(entity))
+            if self._weighing.is_used_up:
+                await self._weighing.yield_now()
+        return elements
+
+    async def of_page(self, entities: list[Entity]) -> list[Element]:
         """Like :meth:`of` for entities of one kind; faster for nodes."""
         if not (entities and isinstance(entities[0], Vertex)):
-            return list(map(self.of, entities))
+            return await self.of_each(entities)
         nodes: list[Element] = []
         known, new = self._nodes, list[dict[str, Value]]()
         for vertex in cast("list[Vertex]", entities):
             if (name := vertex.digest[:ID_BYTES]) in known:
                 nodes.append(self.of(vertex))
+                if self._weighing.is_used_up:
+                    await self._weighing.yield_now()
                 continue
             nodes.append(node := Node(name, vertex.labels, vertex.properties))
             node.record = vertex
@@ -170,10 +193,10 @@ class Elements:
                 known[name] = node
                 new.append(vertex.properties)
         if new:
-            self._weigh_loaded(new)
+            await self._weigh_loaded(new)
         return nodes
 
-    def _weigh_loaded(self, maps: list[dict[str, Value]]) -> None:
+    async def _weigh_loaded(self, maps: list[dict[str, Value]]) -> None:
         """Account for one kept element with each of these properties."""
         if _have_short_values(maps):
             self.weigh(len(maps) + sum(map(weight_of_short, maps)))
@@ -181,6 +204,7 @@ class Elements:
         for properties in maps:
             self.weigh(1)
             self.weigh_properties(properties)
+            await self._weighing.yield_if_used_up()
 
     def _read(self, element: Element, entity: Entity | None) -> None:
         if entity is None:
@@ -218,5 +242,7 @@ class Elements:
                         continue
                     if entity is None or self.keeps:
                         self._read(element, entity)
+                        if self._weighing.is_used_up:
+                            await self._weighing.yield_now()
                     else:
                         element.read(entity)  # type: ignore[attr-defined]  # it is of this kind

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId
 from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes
 from cluster_core.coordinator.statements.writes.counters import Counters
@@ -25,9 +25,10 @@ from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Links
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
-from cluster_core.graph.model.blocks import encode_content, present
+from cluster_core.graph.model.blocks import present
 from cluster_core.graph.model.point_gate import check_points
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import properties_work
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.graph.requests.validation import check_operation
 from cluster_core.scan.plan import Direction
@@ -35,7 +36,6 @@ from cluster_core.scan.scatter_gather import CHUNK
 
 __all__ = ["WriteBuffer", "differences"]
 
-_PLAIN: Final = (str, int, bool, float, bytes)
 _VALIDATED_MAX: Final = 4_096
 """So many valid property names are remembered, and as many sets of labels."""
 
@@ -57,7 +57,9 @@ def _is_same(one: Value, other: Value) -> bool:
     """Compare values as they are stored. Python's ``==`` would equate 1, 1.0 and True."""
     if one is other or type(one) is not type(other):
         return one is other
-    return one == other if type(one) in _PLAIN else encode_content(one) == encode_content(other)
+    if isinstance(one, list) and isinstance(other, list):
+        return one == other and list(map(type, one)) == list(map(type, other))
+    return one == other
 
 
 _State: TypeAlias = tuple[tuple[str, ...], dict[str, Value]]
@@ -103,6 +105,7 @@ class WriteBuffer:
         """
         self.operations = Effects()
         """The operations of the current statement."""
+        self._has_long_values = False
         self._valid_names: set[str] = set()
         self._valid_labels: dict[tuple[str, ...], tuple[str, ...]] = {}
         self._from: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
@@ -209,6 +212,7 @@ class WriteBuffer:
                 self._elements.weigh(weight)
             return admitted
         check_operation(CreateNode((), admitted), self._limits)
+        self._has_long_values = True
         check_points(admitted, self._cluster_version())
         if len(self._valid_names) < _VALIDATED_MAX:
             self._valid_names.update(admitted)
@@ -317,10 +321,12 @@ class WriteBuffer:
 
     async def count_into(self, counters: Counters) -> None:
         """Add the changes since the last call to ``counters``."""
-        for number, (identity, before) in enumerate(self._before.items(), 1):
+        time_slice = TimeSlice(CHUNK)
+        for identity, before in self._before.items():
             _count(counters.effects, self.touched[identity], before)
-            if number % CHUNK == 0:
-                await asyncio.sleep(0)
+            time_slice.work += properties_work(before[1]) if before and self._has_long_values else 1
+            if time_slice.is_used_up:
+                await time_slice.yield_now()
         counters.operations.add(self.operations)
         self._before, self.operations = {}, Effects()
 

@@ -169,7 +169,7 @@ class WriteOverlay:
         lookup = await self._unique_lookup(search)
         if lookup is None or (order is not None and lookup.size > 1):
             async for page in self._snapshot_reader.pages(search, first, order):
-                yield self._elements.of_page(self._outside_hubs(page))
+                yield await self._elements.of_page(self._outside_hubs(page))
             return
         fits, seen = _fitting(search), set[Digest]()
         for some in in_chunks(map(list, product(*lookup.values)), KEYS_PER_PAGE):
@@ -177,7 +177,9 @@ class WriteOverlay:
             # A read that skips intents may find a vertex under both its old and its new key.
             new = {one.digest: one for one in owners if one.digest not in seen}
             seen.update(new)
-            yield [self._elements.of(it) for it in new.values() if fits(it.labels, it.properties)]
+            yield await self._elements.of_each(
+                [owner for owner in new.values() if fits(owner.labels, owner.properties)]
+            )
 
     def _outside_hubs(self, page: list[Entity]) -> list[Entity]:
         """Leave out the edges of deleted hubs."""
@@ -305,10 +307,12 @@ class WriteOverlay:
                     if (key := values_key(vertex.properties, names)) in some
                     and required.issubset(vertex.labels)
                 ]
-                nodes = self._elements.of_page([vertex for _, vertex in matches])
+                nodes = await self._elements.of_page([vertex for _, vertex in matches])
                 for (key, _), node in zip(matches, cast("list[Node]", nodes), strict=True):
                     found[key].append(node)
-                held += len(matches) + weight_of_all([vertex.properties for _, vertex in matches])
+                held += len(matches) + await weight_of_all(
+                    [vertex.properties for _, vertex in matches]
+                )
                 if held > (most := self._limits.query_held_max):
                     detail = (
                         f"a join by values may find {most} nodes at a time, or fewer large ones"
