@@ -18,7 +18,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
-from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import EMPTY, TEXT, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
@@ -185,8 +185,13 @@ class Members:
             await confirm(replica)
             return
         draft = self._meta.draft(replica)
-        draft.put(keys.state(META_GROUP, MEMBERS), _encode(after))
+        self.write(draft, after)
         await self._meta.propose(replica, draft)
+
+    @staticmethod
+    def write(draft: Draft, members: MemberList) -> None:
+        """Add the successor of :meth:`newest` to a command."""
+        draft.put(keys.state(META_GROUP, MEMBERS), _encode(members))
 
     async def _serve_join(self, peer: NodeId, profile: Profile) -> MemberList:
         return await self.change(lambda members: members.admit(profile, self._heard))

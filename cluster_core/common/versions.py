@@ -10,6 +10,9 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+COMPATIBILITY_LEVELS: Final = 10
+"""The member list records a compatibility level, which an older leader would drop."""
+
 VALIDATION_ROUNDS: Final = 9
 """Leaders validate read sets without a log entry, and queue the writers of an entity."""
 

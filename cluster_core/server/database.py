@@ -328,6 +328,7 @@ class Database:
             new_databases=self._server.new_databases,
             targets=self._server.targets,
             credentials=self._server.credentials,
+            compatibility=self._server.compatibility,
             on_change=partial(self._server.events.restore_changed, self.id),
         )
         self.standby_partitions = StandbyPartitions(
@@ -401,6 +402,7 @@ class Database:
             server.users,
             server.credentials,
             server.database_catalog,
+            server.compatibility,
             cluster_id,
             lambda: server.member_directory.place_of(server.node_id).bolt_address,
             lambda database: self.meta.for_database(database).mode().name == "open",

@@ -13,8 +13,10 @@ from itertools import chain
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from cluster_core.catalog.databases import DatabaseInfo
+from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import wall_of
 from cluster_core.common.partitions import Partitions
@@ -163,7 +165,10 @@ def status_of(
         mode=_mode(node, database) if groups else "open",
         pins=node.backups.pins.known(),
         follow=node.following.known(),
-        upgrade=node.cluster_version.status(),
+        upgrade=replace(
+            node.cluster_version.status(),
+            compatibility_level=levels.NAMES[node.compatibility.level()],
+        ),
     )
 
 

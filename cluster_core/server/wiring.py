@@ -8,6 +8,7 @@ from functools import partial
 
 from cluster_core.catalog.api_keys import ApiKeys, initial_keys
 from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_drops import DatabaseDrops
@@ -360,6 +361,9 @@ class Subsystems(ABC):
             follow=local.follow,
         )
         self.placements.on_dropped.append(self._forget_groups)
+        self.compatibility = Compatibility(
+            meta, self.members, self.member_directory, self.database_catalog, self.database_drops
+        )
 
     def _wire_activity(self, incarnation: int) -> None:
         """Create the registry of running Cypher transactions."""
@@ -447,6 +451,7 @@ class Subsystems(ABC):
             self.router.cluster_version,
             self.targets,
             self.credentials,
+            self.compatibility,
             self.clock,
             self.config,
         )
@@ -465,6 +470,7 @@ class Subsystems(ABC):
             config=self.config,
             steady_s=self.wall.steady_s,
             credentials=self.credentials.read,
+            compatibility_level=self.compatibility.level,
             is_full=lambda: "full" in self.storage.states().values(),
             publish=self.events.publish_detail,
         )
@@ -500,6 +506,7 @@ class Subsystems(ABC):
             catalog=self.database_catalog,
             open_database=lambda info: self.databases.get(info.id),
             credentials=self.credentials,
+            compatibility=self.compatibility,
             size=lambda: len(self.member_directory.members.present),
             on_change=self.events.standby_changed,
         )

@@ -196,6 +196,8 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
             assert await scraped_versions(http, cluster.urls) == {VERSION}
             for url in cluster.urls:
                 assert await version_issues(http, url) == []
+                status = (await http.get(f"{url}/v1/status")).json()
+                assert status["upgrade"]["compatibility_level"] == "0.4"
                 await recorder.read_all(url)
             await until(replicas_agree, "equal replicas with every acknowledged edge")
             await asyncio.to_thread(cluster.stop, "node1")

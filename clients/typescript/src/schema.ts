@@ -5435,6 +5435,11 @@ export interface components {
              * @description Members that hold the version back: not upgraded, or not connected.
              */
             waiting_for: string[];
+            /**
+             * Compatibility Level
+             * @description The release whose behaviour the cluster keeps, such as `0.4`.
+             */
+            compatibility_level: string | null;
         };
         /**
          * Version

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, Users
 from cluster_core.common.principals import Privilege
+from cluster_core.coordinator.administration.compatibility import require_level, set_level
 from cluster_core.coordinator.administration.context import Request
 from cluster_core.coordinator.administration.databases import (
     alter_database,
@@ -89,6 +90,7 @@ _COMMANDS: Final = {
     "CREATE DATABASE": _Command("create the specified database", create_database),
     "ALTER DATABASE": _Command("alter the specified database", alter_database),
     "DROP DATABASE": _Command("delete the specified database", drop_database),
+    "ALTER DBMS": _Command("set the compatibility level", set_level),
 }
 
 
@@ -99,6 +101,7 @@ async def execute(name: str, arguments: Mapping[str, Any], request: Request) -> 
         if argument not in (*_FLAGS, "options") and any(type(item) is not str for item in values):
             raise type_error(f"the parameters of {name} must be strings")
     command = _COMMANDS[name]
+    await require_level(name, request)
     try:
         return await command.change(request, **arguments)
     except (DatabaseExists, DatabaseNotFound):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeAlias
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.users import Users
@@ -20,6 +21,7 @@ class Catalog(NamedTuple):
     users: Users
     credentials: CredentialTable
     databases: Databases
+    compatibility: Compatibility
     cluster_id: str
     bolt_address: Callable[[], str | None]
     is_writable: Callable[[int], bool]

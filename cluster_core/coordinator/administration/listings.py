@@ -22,6 +22,7 @@ from cluster_core.catalog.principals import Principals, key_principal
 from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, PUBLIC, Grant, User, UserRole
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
+from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.coordinator.administration.databases import completion, listed_databases
 from cluster_core.cypher.errors import argument_error, type_error
@@ -265,6 +266,7 @@ LISTINGS: Final[dict[str, Callable[..., Awaitable[list[Row]]]]] = {
     "user privileges as commands": partial(_commands, _held_by_users),
     "executors": _executors,
     "completion": completion,
+    "edition": edition,
     "databases": listed_databases,
     "default database": lambda request: listed_databases(request, DATABASE),
     "home database": lambda request: listed_databases(

@@ -268,10 +268,18 @@ def _alter_database(parser: TokenStream) -> _Arguments:
     arguments = {"name": _database(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
     if not parser.accept("SET", "OPTION", "TXLOGENRICHMENT"):
         raise _unsupported(parser, _NOT_ALTERED)
+    return arguments | {"capture_mode": _string(parser)} | _waiting(parser)
+
+
+def _alter_dbms(parser: TokenStream) -> _Arguments:
+    parser.expect("SET", "COMPATIBILITY", "LEVEL")
+    return {"level": _string(parser)}
+
+
+def _string(parser: TokenStream) -> Expression:
     if parser.key not in (STRING, PARAMETER):
         raise parser.unexpected("a string or a parameter")
-    mode = _parameter(parser) if parser.key == PARAMETER else Constant(parser.take().text)
-    return arguments | {"capture_mode": mode} | _waiting(parser)
+    return _parameter(parser) if parser.key == PARAMETER else Constant(parser.take().text)
 
 
 def _drop_database(parser: TokenStream) -> _Arguments:
@@ -319,6 +327,7 @@ _GRAMMAR: Final[dict[str, dict[str, _Reader]]] = {
     },
     "ALTER DATABASE": {"ALTER DATABASE": _alter_database},
     "DROP DATABASE": {"DROP DATABASE": _drop_database},
+    "ALTER DBMS": {"ALTER DBMS": _alter_dbms},
 }
 """For each command: the words that can begin it, and the parser of the rest."""
 

@@ -44,7 +44,8 @@ async def _property_keys(store: Store) -> Records:
 
 
 async def _components(store: Store) -> Records:
-    return [["Neo4j Kernel", [COMPATIBLE_VERSION], "community"]]
+    (row,) = await store.listing("edition", ())
+    return [["Neo4j Kernel", [COMPATIBLE_VERSION], row["edition"]]]
 
 
 async def _version(store: Store) -> Records:
@@ -91,7 +92,7 @@ TABLE: Final = (
         {},
         {"name": _TEXT, "versions": Kind.LIST, "edition": _TEXT},
         _components,
-        "Returns the Neo4j version whose Cypher dialect is supported.",
+        "Returns the Neo4j version and edition that programs should assume.",
         privilege=None,
     ),
     Procedure(

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
 from cluster_core.catalog.database_table import DEFAULT_NAME
+from cluster_core.common import levels
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged, InvalidRequest
@@ -129,6 +130,14 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     database: str = DEFAULT_NAME
     stored_in: Span | None = None
     """For a part: the backup whose folder has its segments."""
+    recorded_level: int = levels.UNRECORDED
+
+    @property
+    def level(self) -> int:
+        """The compatibility level. Only its databases or accounts reveal a backup of 0.4.0."""
+        is_administered = self.parts or self.stored_in or self.accounts != NO_ACCOUNTS
+        implied = levels.ADMINISTRATION if is_administered else levels.SINGLE_DATABASE
+        return self.recorded_level or implied
 
     @property
     def contents(self) -> tuple[Manifest, ...]:
@@ -150,9 +159,12 @@ def combined(
     parts: Sequence[Manifest],
     api_keys: tuple[ArchivedKey, ...] = (),
     accounts: Accounts = NO_ACCOUNTS,
+    level: int = levels.UNRECORDED,
 ) -> Manifest:
     """Return the manifest of the backup that consists of ``parts``, in format 1 if possible."""
-    parts = [replace(part, api_keys=api_keys, accounts=accounts) for part in parts]
+    parts = [
+        replace(part, api_keys=api_keys, accounts=accounts, recorded_level=level) for part in parts
+    ]
     if [(part.database, part.span) for part in parts] == [(DEFAULT_NAME, span)]:
         return parts[0]
     return Manifest(
@@ -164,6 +176,7 @@ def combined(
         size=sum(part.size for part in parts),
         api_keys=api_keys,
         accounts=accounts,
+        recorded_level=level,
         parts=tuple(replace(part, stored_in=span) for part in parts),
     )
 
@@ -178,7 +191,14 @@ class _JobFile(_Format):
     upto: str
 
 
-class _ManifestFile(_JobFile):
+class _FileWithLevel(_JobFile, kw_only=True):
+    """Earlier releases ignore the compatibility level, so it has its own hash."""
+
+    level: Annotated[int, Meta(ge=levels.SINGLE_DATABASE, le=levels.CEILING)] | UnsetType = UNSET
+    level_sha256: str | UnsetType = UNSET
+
+
+class _ManifestFile(_FileWithLevel):
     partition_count: Annotated[int, Meta(ge=1, le=1024)]
     rows: _Count
     bytes: _Count
@@ -205,7 +225,7 @@ class _Part(msgspec.Struct):
     pages: list[str]
 
 
-class _FileWithParts(_JobFile):
+class _FileWithParts(_FileWithLevel):
     api_keys: tuple[ArchivedKey, ...]
     accounts: Accounts
     parts: Annotated[list[_Part], Meta(min_length=1)]
@@ -236,8 +256,8 @@ def encode_manifest(manifest: Manifest) -> bytes:
     )
     if manifest.accounts != NO_ACCOUNTS:
         backup.accounts = manifest.accounts
-        backup.accounts_sha256 = _seal_of_accounts(manifest.accounts)
-    return _written(replace(backup, sha256=_seal(backup)))
+        backup.accounts_sha256 = _seal_of_field(manifest.accounts)
+    return _written(_with_level(replace(backup, sha256=_seal(backup)), manifest.recorded_level))
 
 
 def _encode_with_parts(manifest: Manifest) -> bytes:
@@ -258,7 +278,17 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
     backup = _FileWithParts(
         FORMAT_WITH_PARTS, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
     )
-    return _written(replace(backup, sha256=_seal_with_parts(backup)))
+    backup.sha256 = _seal_with_parts(backup)
+    return _written(_with_level(backup, manifest.recorded_level))
+
+
+def _with_level(backup: _FileWithLevel, level: int) -> _FileWithLevel:
+    return replace(backup, level=level or UNSET, level_sha256=_seal_of_field(level or UNSET))
+
+
+def _level_in(backup: _FileWithLevel) -> int:
+    _require(backup.level_sha256 == _seal_of_field(backup.level), "its hash does not match")
+    return levels.UNRECORDED if backup.level is UNSET else backup.level
 
 
 def decode_manifest(content: bytes) -> Manifest:
@@ -281,10 +311,11 @@ def decode_manifest(content: bytes) -> Manifest:
 
 
 def _decode_plain(backup: _ManifestFile) -> Manifest:
-    seals = _seal(backup), _seal_of_accounts(backup.accounts)
+    seals = _seal(backup), _seal_of_field(backup.accounts)
     _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
     accounts = NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts
-    return replace(_contents(backup.cluster, backup), api_keys=backup.api_keys, accounts=accounts)
+    part = _contents(backup.cluster, backup)
+    return combined(part.span, [part], backup.api_keys, accounts, _level_in(backup))
 
 
 def _decode_with_parts(backup: _FileWithParts) -> Manifest:
@@ -294,7 +325,7 @@ def _decode_with_parts(backup: _FileWithParts) -> Manifest:
         replace(_contents(backup.cluster, part), database=part.database) for part in backup.parts
     ]
     _require(all(_is_within(part.span, span) for part in parts), "it contradicts itself")
-    return combined(span, parts, backup.api_keys, backup.accounts)
+    return combined(span, parts, backup.api_keys, backup.accounts, _level_in(backup))
 
 
 def _contents(cluster: str, part: _ManifestFile | _Part) -> Manifest:
@@ -343,15 +374,16 @@ def _seal(backup: _ManifestFile) -> str:
         for one in backup.indexes
     )
     sealed = replace(backup, indexes=indexes, sha256="", accounts=UNSET, accounts_sha256=UNSET)
-    return digest_of(msgspec.json.encode(sealed)).hex()
+    return digest_of(msgspec.json.encode(_with_level(sealed, levels.UNRECORDED))).hex()
 
 
 def _seal_with_parts(backup: _FileWithParts) -> str:
-    return digest_of(msgspec.json.encode(replace(backup, sha256=""))).hex()
+    sealed = _with_level(replace(backup, sha256=""), levels.UNRECORDED)
+    return digest_of(msgspec.json.encode(sealed)).hex()
 
 
-def _seal_of_accounts(accounts: Accounts | UnsetType) -> str | UnsetType:
-    return UNSET if accounts is UNSET else digest_of(msgspec.json.encode(accounts)).hex()
+def _seal_of_field(value: Accounts | int | UnsetType) -> str | UnsetType:
+    return UNSET if value is UNSET else digest_of(msgspec.json.encode(value)).hex()
 
 
 def _written(content: msgspec.Struct) -> bytes:

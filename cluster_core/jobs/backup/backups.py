@@ -84,6 +84,7 @@ class Backups:
         config: ClusterConfig,
         steady_s: Callable[[], float],
         credentials: Callable[[float], Awaitable[Credentials]],
+        compatibility_level: Callable[[], int],
         is_full: Callable[[], bool],
         publish: Callable[[EventType, NodeId, str], None],
     ) -> None:
@@ -111,6 +112,7 @@ class Backups:
             clock=clock,
             config=config,
             credentials=credentials,
+            compatibility_level=compatibility_level,
         )
         self._meta = meta
         self._closed = closed

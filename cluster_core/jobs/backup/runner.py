@@ -71,6 +71,7 @@ class RunnerContext:
     clock: HybridClock
     config: ClusterConfig
     credentials: Callable[[float], Awaitable[Credentials]]
+    compatibility_level: Callable[[], int]
 
 
 class BackupRunner:
@@ -266,7 +267,8 @@ class BackupRunner:
             if not finished:
                 raise self._nothing_left([part.name for part in parts])
             api_keys = tuple(map(_archived, credentials.keys))
-            manifest = combined(span, finished, api_keys, credentials.accounts)
+            level = self._context.compatibility_level()
+            manifest = combined(span, finished, api_keys, credentials.accounts, level)
             await repository.finish(manifest)
         return manifest
 

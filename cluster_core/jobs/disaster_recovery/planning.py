@@ -14,6 +14,7 @@ import msgspec
 
 from cluster_core.catalog.database_table import DatabaseInfo, DatabaseRow, Founders
 from cluster_core.catalog.member_directory import Endpoints, KnownMembers
+from cluster_core.catalog.members import MEMBERS
 from cluster_core.common.types import (
     META_GROUP,
     GroupId,
@@ -29,8 +30,9 @@ from cluster_core.jobs.disaster_recovery.databases import (
 )
 from cluster_core.jobs.disaster_recovery.inspection import FORMAT, GroupInspection, StoreInspection
 from cluster_core.jobs.disaster_recovery.survivors import Loss, SurvivingGroup
+from cluster_core.storage import keys
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
-from cluster_core.topology.membership.members import Member, initial_members
+from cluster_core.topology.membership.members import Member, MemberList, initial_members
 from cluster_core.topology.placement.initial import Places
 from cluster_core.topology.placement.meta_voters import VOTERS_MAX
 
@@ -154,8 +156,7 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
     rows = [_refounded(row, groups, fates) for _, row in sorted(catalog.rows.items())]
     highest = max(group.highest for one in remains for group in one.groups.values())
     decided = with_databases(carried_over(before, initial_cluster, built), rows, highest)
-    version = max(one.known.members.cluster_version for one in remains)
-    first_list = msgspec.structs.replace(initial_members(initial_cluster), cluster_version=version)
+    first_list = _first_list(initial_cluster, remains, before)
     return RecoveryPlan(
         format=FORMAT,
         replaces=old.cluster_id,
@@ -170,6 +171,22 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
         orphans=len(_replicated(remains) - catalog.owners.keys() - {META_GROUP}),
         gone=tuple(_gone(remains)),
     ).sealed()
+
+
+def _first_list(
+    initial_cluster: InitialCluster,
+    remains: Sequence[StoreInspection],
+    meta_state: Sequence[tuple[bytes, bytes]],
+) -> MemberList:
+    """Return the new member list, with the old cluster's version and compatibility level."""
+    lists = [store.known.members for store in remains]
+    if stored := dict(meta_state).get(keys.state(META_GROUP, MEMBERS)):
+        lists.append(msgspec.msgpack.decode(stored, type=MemberList))
+    return msgspec.structs.replace(
+        initial_members(initial_cluster),
+        cluster_version=max(members.cluster_version for members in lists),
+        recorded_level=max(members.recorded_level for members in lists),
+    )
 
 
 def _require_survivors(remains: Sequence[StoreInspection]) -> None:

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
@@ -105,6 +106,7 @@ class IngestDriver:
         new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
+        compatibility: Compatibility,
         clock: HybridClock,
         on_change: Callable[[IngestJob], None],
     ) -> None:
@@ -116,6 +118,7 @@ class IngestDriver:
         self._new = new_databases
         self._chains = ChainCache(targets)
         self._credentials = credentials
+        self._compatibility = compatibility
         self._clock = clock
         self._on_change = on_change
         self._seen: tuple[int, IngestJob | None] = (-1, None)
@@ -317,6 +320,7 @@ class IngestDriver:
             conflicted = evaluation.definitions[index]
             drop_in(draft, conflicted)
             declare_in(draft, evaluation, conflicted)
+        self._compatibility.adopt(draft, evaluation, job.level)
         return replace(job, state="opening")
 
     def _finish(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:

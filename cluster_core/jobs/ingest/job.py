@@ -22,6 +22,7 @@ import msgspec
 
 from cluster_core.catalog.credentials import NO_ACCOUNTS, PUBLIC, Accounts, ApiKey
 from cluster_core.catalog.database_table import DatabaseId
+from cluster_core.common import levels
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import RestoreState, RestoreStatus
 from cluster_core.common.types import Digest, Timestamp
@@ -177,6 +178,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     part_of: int = 0
     """For a part job: the turn of the job of ``neo4j``."""
     others: OtherDatabases = OtherDatabases()
+    level: int = levels.UNRECORDED
+    """The compatibility level that the cluster adopts when it opens."""
 
     @property
     def is_over(self) -> bool:

@@ -7,10 +7,12 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import NO_ACCOUNTS, ApiKey, id_of
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.indexes import path_of, require_room_for
+from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
 from cluster_core.common.types import Timestamp
@@ -56,6 +58,7 @@ class RestorePlanner:
         cluster_version: Callable[[], int],
         targets: Targets,
         credentials: CredentialTable,
+        compatibility: Compatibility,
         clock: HybridClock,
         config: ClusterConfig,
     ) -> None:
@@ -63,6 +66,7 @@ class RestorePlanner:
         self._cluster_version = cluster_version
         self._targets = targets
         self._credentials = credentials
+        self._compatibility = compatibility
         self._clock = clock
         self._config = config
 
@@ -87,6 +91,7 @@ class RestorePlanner:
             job,
             api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
             accounts=last.accounts if with_keys else NO_ACCOUNTS,
+            level=self._level_of(chain),
         )
         if parts:
             wait_until = 0 if knows_clients or request.forget_keys else self._expiry(chain)
@@ -129,6 +134,8 @@ class RestorePlanner:
         )
         job = self._job(request, chain, last, count, knows_clients=knows_clients)
         job = replace(job, archived=archived)
+        if name == DEFAULT_NAME:
+            job = replace(job, level=self._level_of(chain))
         if name != archived:  # retries go to the original
             job = replace(job, is_copy=True, wait_until=0)
         require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
@@ -166,6 +173,12 @@ class RestorePlanner:
             keeps_keys=is_alike and not request.forget_keys,
             wait_until=0 if are_found or request.forget_keys else self._expiry(chain),
         )
+
+    def _level_of(self, chain: Chain) -> int:
+        """A cluster with other databases has programs of its own, and so keeps its level."""
+        if self._compatibility.has_second_database():
+            return levels.UNRECORDED
+        return chain.backups[-1].recorded_level or max(backup.level for backup in chain.backups)
 
     def _expiry(self, chain: Chain) -> Timestamp:
         return chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)

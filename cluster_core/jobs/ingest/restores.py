@@ -13,6 +13,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.indexes import require_kinds, require_room_for
 from cluster_core.catalog.meta_group import MetaGroup
@@ -84,6 +85,7 @@ class Restores:
         new_databases: NewDatabases,
         targets: Targets,
         credentials: CredentialTable,
+        compatibility: Compatibility,
         on_change: Callable[[IngestJob], None],
     ) -> None:
         self._meta = meta
@@ -102,6 +104,7 @@ class Restores:
             new_databases=new_databases,
             targets=targets,
             credentials=credentials,
+            compatibility=compatibility,
             clock=clock,
             on_change=on_change,
         )

@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
@@ -64,6 +65,7 @@ class StandbyDriver:
         closed: ClosedTimestamps,
         pins: Pins,
         credentials: CredentialTable,
+        compatibility: Compatibility,
         clock: HybridClock,
         limits: LimitConfig,
         on_change: Callable[[FollowState], None],
@@ -79,6 +81,7 @@ class StandbyDriver:
         self._closed = closed
         self._pins = pins
         self._credentials = credentials
+        self._compatibility = compatibility
         self._clock = clock
         self._limits = limits
         self._on_change = on_change
@@ -129,6 +132,7 @@ class StandbyDriver:
             link,
             database.standby_partitions,
             self._credentials,
+            self._compatibility,
             self._clock,
             self._limits,
         )

@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import NO_ACCOUNTS
 from cluster_core.catalog.database_table import DatabaseInfo
@@ -71,6 +72,7 @@ class Primary:
         backups: Backups,
         old_standbys: OldStandbys,
         credentials: CredentialTable,
+        compatibility: Compatibility,
         restart_fence: RestartFence,
         address: str,
     ) -> None:
@@ -85,6 +87,7 @@ class Primary:
         self._old_standbys = old_standbys
         self._listing = Listing(others, closed, clock)
         self._credentials = credentials
+        self._compatibility = compatibility
         self._restart_fence = restart_fence
         self._address = address
         meta.serve(_CHANGE, self._serve_change)
@@ -119,7 +122,7 @@ class Primary:
             case _:
                 standby_state = await self._meta.ask(_CHANGE, body, deadline)
                 answer = replace(answer, standby_state=standby_state)
-        return encode(replace(answer, now=self._clock.now()))
+        return encode(replace(answer, now=self._clock.now(), level=self._compatibility.level()))
 
     def _require_meant(self, asked: StandbyRequest) -> None:
         if asked.follower == self._cluster_id:

@@ -27,6 +27,7 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.catalog.databases import DATABASES_MAX, PARTITIONS_MAX
+from cluster_core.common import levels
 from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.common.deadlines import within
 from cluster_core.common.partitions import Partitions
@@ -137,6 +138,8 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     accounts: Accounts = NO_ACCOUNTS
     has_databases: bool = False
     databases: Annotated[list[ListedDatabase], Meta(max_length=DATABASES_MAX)] = []
+    level: int = levels.UNRECORDED
+    """The compatibility level."""
 
     @property
     def credentials(self) -> Credentials:
@@ -186,7 +189,14 @@ def _decode_answer(body: bytes) -> PrimaryResponse:
     answer = _decode_any_answer(body)
     if not answer.is_sound():
         raise msgspec.ValidationError("invalid response")
-    return answer
+    return msgspec.structs.replace(answer, level=answer.level or _implied_level(body))
+
+
+def _implied_level(body: bytes) -> int:
+    """Return the level of a primary that sends none. Before 0.4.0, it sends no accounts either."""
+    count = len(msgspec.msgpack.decode(body, type=list[msgspec.Raw]))
+    has_accounts = "accounts" in PrimaryResponse.__struct_fields__[:count]
+    return levels.ADMINISTRATION if has_accounts else levels.SINGLE_DATABASE
 
 
 def decode_asked(body: bytes) -> StandbyRequest:

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.indexes import declare_in, drop_in, require_kinds
 from cluster_core.catalog.meta_group import MetaGroup
@@ -53,6 +54,7 @@ class WindowPuller:
         link: PrimaryLink,
         partitions: StandbyPartitions,
         credentials: CredentialTable,
+        compatibility: Compatibility,
         clock: HybridClock,
         limits: LimitConfig,
     ) -> None:
@@ -61,6 +63,7 @@ class WindowPuller:
         self._link = link
         self._partitions = partitions
         self._credentials = credentials
+        self._compatibility = compatibility
         self._clock = clock
         self._limits = limits
         self._span = SPAN_MIN
@@ -162,6 +165,7 @@ class WindowPuller:
         ) -> StandbyState:
             if not self._meta.database:
                 self._credentials.borrow(draft, evaluation, answer.credentials)
+                self._compatibility.adopt(draft, evaluation, answer.level)
             return replace(
                 standby_state,
                 applied=window.upto,

@@ -13,11 +13,13 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine, OtherCluster
@@ -64,6 +66,7 @@ class _Begin(msgspec.Struct, array_like=True, frozen=True):
     api_keys: list[ApiKey]
     accounts: Accounts = NO_ACCOUNTS
     has_databases: bool = False
+    level: int = levels.UNRECORDED
 
 
 _BEGIN: Final = Method("follow.begin", _Begin, StandbyState)
@@ -88,6 +91,7 @@ class Standby:
         catalog: Databases,
         open_database: Callable[[DatabaseInfo], OpenDatabase],
         credentials: CredentialTable,
+        compatibility: Compatibility,
         size: Callable[[], int],
         on_change: Callable[[FollowState], None],
     ) -> None:
@@ -98,6 +102,7 @@ class Standby:
         self._pins = backups.pins
         self._restores = open_database(catalog.default).restores
         self._credentials = credentials
+        self._compatibility = compatibility
         self._link = PrimaryLink(
             other,
             initial_cluster.cluster_id,
@@ -119,6 +124,7 @@ class Standby:
             backups=backups,
             old_standbys=OldStandbys(meta, catalog, backups.pins, router.cluster_version),
             credentials=credentials,
+            compatibility=compatibility,
             restart_fence=self.restart_fence,
             address=next(iter(other.addresses), ""),
         )
@@ -130,6 +136,7 @@ class Standby:
             closed=closed,
             pins=backups.pins,
             credentials=credentials,
+            compatibility=compatibility,
             clock=clock,
             limits=config.limits,
             on_change=on_change,
@@ -152,7 +159,12 @@ class Standby:
                 "the clocks of the primary are ahead of those here: synchronize them"
             )
         begin = _Begin(
-            answer.cluster, address, answer.api_keys, answer.accounts, answer.has_databases
+            answer.cluster,
+            address,
+            answer.api_keys,
+            answer.accounts,
+            answer.has_databases,
+            answer.level,
         )
         return self._status(await self._meta.ask(_BEGIN, begin, deadline()))
 
@@ -249,6 +261,7 @@ class Standby:
             begin_copy(request.address, evaluation, draft)
             credentials = Credentials(tuple(request.api_keys), request.accounts)
             self._credentials.borrow(draft, evaluation, credentials)
+            self._compatibility.adopt(draft, evaluation, request.level)
             return StandbyState(
                 "copying", request.other, request.address, awaits_databases=request.has_databases
             )

@@ -26,7 +26,9 @@ from typing import Final, Literal
 
 import msgspec
 
+from cluster_core.common import levels
 from cluster_core.common.types import NodeId, ReplicaId
+from cluster_core.common.versions import COMPATIBILITY_LEVELS
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION
@@ -114,8 +116,14 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
     """True once removed members have been dropped. Any name may then have been used as an id."""
     cluster_version: int = FIRST_CLUSTER_VERSION
     """The newest protocol that every member supports (``catalog/cluster_version.py``)."""
+    recorded_level: int = levels.UNRECORDED
 
     # Queries.
+
+    @property
+    def level(self) -> int:
+        """The compatibility level (``catalog/compatibility.py``)."""
+        return self.recorded_level or levels.implied_by(self.cluster_version)
 
     def __iter__(self) -> Iterator[Member]:
         """Iterate over the members that are not removed."""
@@ -308,12 +316,19 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         return msgspec.structs.replace(self, version=self.version + 1, voters=voters)
 
     def upgrade(self, cluster_version: int) -> MemberList:
-        """Raise the cluster version. It never falls."""
+        """Raise the cluster version. It never falls, and leaves the compatibility level."""
         if cluster_version <= self.cluster_version:
             return self
+        level = self.level if cluster_version >= COMPATIBILITY_LEVELS else levels.UNRECORDED
         return msgspec.structs.replace(
-            self, version=self.version + 1, cluster_version=cluster_version
+            self, version=self.version + 1, cluster_version=cluster_version, recorded_level=level
         )
+
+    def record_level(self, level: int) -> MemberList:
+        """Raise the recorded compatibility level, if the cluster version has one."""
+        if level <= self.recorded_level or self.cluster_version < COMPATIBILITY_LEVELS:
+            return self
+        return msgspec.structs.replace(self, version=self.version + 1, recorded_level=level)
 
     def _with_states(
         self, state: State, node_ids: Collection[NodeId], of: tuple[State, ...] = ()

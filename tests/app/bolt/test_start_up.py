@@ -52,7 +52,7 @@ async def read(driver, database, statement, /, **parameters):
 
 async def test_browser_learns_about_the_server_from_the_system_database(driver):
     assert await read(driver, "system", "CALL dbms.components() YIELD name, versions, edition") == [
-        {"name": "Neo4j Kernel", "versions": ["5.26.0"], "edition": "community"}
+        {"name": "Neo4j Kernel", "versions": ["5.26.0"], "edition": "enterprise"}
     ]
     databases = await read(driver, "system", "SHOW DATABASES")
     assert [(row["name"], row["type"], row["currentStatus"], row["home"]) for row in databases] == [

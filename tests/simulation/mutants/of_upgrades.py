@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from cluster_core.catalog.cluster_version import ClusterVersion
 from cluster_core.common.types import NodeId
 from cluster_core.topology.membership.members import MemberList
 from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules.compatibility import keep_refusals_until_raised
 from tests.simulation.schedules.upgrades import roll_back_while_down
 
 __all__ = ["MUTANTS"]
@@ -31,7 +33,24 @@ def upgrades_before_format_migration(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClusterVersion, "_prepare", skip)
 
 
+def upgrades_without_recording_the_level(patch: pytest.MonkeyPatch) -> None:
+    """An upgraded cluster takes itself for a new one."""
+
+    def upgrade(self: MemberList, cluster_version: int) -> MemberList:
+        return replace(self, version=self.version + 1, cluster_version=cluster_version)
+
+    patch.setattr(MemberList, "upgrade", upgrade)
+
+
 MUTANTS = [
+    Mutant(
+        broken=upgrades_without_recording_the_level,
+        area="Membership",
+        rule="an upgrade keeps the compatibility level",
+        scenario=Everywhere(keep_refusals_until_raised),
+        checker="cluster versions",
+        within=1,
+    ),
     Mutant(
         broken=upgrades_without_down_members,
         area="Membership",

@@ -7,6 +7,7 @@ import json
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.common import levels
 from cluster_core.errors import BackupDamaged, NotFound
 from cluster_core.jobs.archive.chains import chain_to, expired
 from cluster_core.jobs.archive.manifests import (
@@ -42,9 +43,22 @@ def test_only_a_backup_of_neo4j_alone_has_the_format_of_earlier_releases():
     assert json.loads(encode_manifest(backup(None, 10, "shop")))["format"] == 2
 
 
+@pytest.mark.parametrize(
+    ("manifest", "implied"),
+    [(HISTORY[0], levels.SINGLE_DATABASE), (HISTORY[2], levels.ADMINISTRATION)],
+)
+def test_a_manifest_is_valid_without_its_level_as_earlier_releases_see_it(manifest, implied):
+    content = encode_manifest(replace(manifest, recorded_level=levels.NEWEST))
+    assert {part.level for part in decode_manifest(content).contents} == {levels.NEWEST}
+    fields = json.loads(content)
+    del fields["level"], fields["level_sha256"]
+    earlier = decode_manifest(json.dumps(fields).encode())
+    assert {part.level for part in (earlier, *earlier.contents)} == {implied}
+
+
 def test_no_bit_flip_silently_changes_a_manifest_with_parts():
     shop = replace(listed(None, 10), database="shop", indexes=(ArchivedIndex("A", "b"),))
-    manifest = combined(shop.span, [listed(None, 10), shop])
+    manifest = combined(shop.span, [listed(None, 10), shop], level=levels.NEWEST)
     content = encode_manifest(manifest)
     assert decode_manifest(content) == manifest
     for at in range(len(content)):
