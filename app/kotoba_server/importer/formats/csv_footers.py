@@ -29,7 +29,7 @@ TOTAL_LABELS: Final = frozenset(
 )
 _REMARK: Final = re.compile(
     r"(?i)```|\(\d+ rows?( affected)?\)|(source|notes?|total): .*"
-    r"|(exported|generated) (on|by|at) .*"
+    r"|(exported|generated) (on|by|at) .*|grand total|subtotal"
 )
 
 
@@ -65,11 +65,16 @@ def last_row_line(
         first = fields[0].strip()
         is_apart = index > 0 and not filled(tail[index - 1]) and any(map(filled, tail[:index]))
         is_remark = _REMARK.fullmatch(first) or (is_apart and " " in first and len(fields) == 1)
+        is_bare_label = first in TOTAL_LABELS and filled(fields) == 1
+        is_remark = is_remark or (is_bare_label and (is_apart or first.endswith(":")))
         if filled(layout.header) < 2 and first != "```":
             break
         if not (is_remark and filled(fields) == 1) and not _is_total(
             text, line, fields, rows_until
         ):
+            if is_bare_label:
+                count = text.line_count - line + 1
+                notes.append(f"kept {first!r} in line {line} as a row (--skip-footer {count})")
             break
         shown = layout.dialect.delimiter.join(fields)[:40]
         notes.append(f"skipped the footer {shown!r} in line {line} (--skip-footer 0)")
@@ -95,10 +100,10 @@ def _is_total(
 ) -> bool:
     label, numbers = _label_and_numbers(fields)
     is_labelled = label in TOTAL_LABELS
-    if not is_labelled and not (label == "" and numbers and not fields[0].strip()):
+    if not numbers or not (is_labelled or (label == "" and not fields[0].strip())):
         return False
     adds_up = _adds_up(numbers, rows_until(line - 1))
-    if is_labelled and (adds_up or not numbers):
+    if is_labelled and adds_up:
         return True
     if is_labelled or adds_up:
         raise Unreadable(
@@ -112,7 +117,7 @@ def _adds_up(numbers: dict[int, list[float]], batches: Iterable[Cells]) -> bool:
     """Test whether a number is the sum of its column, with either decimal separator."""
     sums = {(place, mark): 0.0 for place in numbers for mark in ".,"}
     rows = 0
-    for batch in batches if numbers else ():
+    for batch in batches:
         rows += len(batch.lines)
         for place in numbers:
             for cell in batch.columns[place] if place < len(batch.columns) else ():
