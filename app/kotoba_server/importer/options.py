@@ -144,6 +144,9 @@ class ImportOptions:
     ignore_extra_columns: Annotated[
         bool, Option("--ignore-extra-columns", help="Drop fields beyond the header.")
     ] = False
+    pad_short_rows: Annotated[
+        bool, Option("--pad-short-rows", help="Accept rows that omit their last fields.")
+    ] = False
     state: Annotated[
         Path | None,
         Option(

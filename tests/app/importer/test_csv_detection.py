@@ -183,3 +183,10 @@ def test_an_unquoted_comma_and_space_is_text_if_that_gives_the_row_its_width(tmp
     content = "id,at,town\n1,Mill,Ely\n2,12, High St,Ely\n3,a,b,c\n4,Quay,Rye\n"
     assert read(tmp_path, content)[1:3] == [{"id": "2", "at": "12, High St", "town": "Ely"}, 4]
     assert read(tmp_path, content, quote='"')[1:3] == [3, 4]
+
+
+def test_short_rows_are_padded_only_on_request(tmp_path):
+    content = "id\tname\tn:int\np1\tZoë\t1\np2\tBen\np3\np4\ta\t1\tb\n"
+    assert read(tmp_path, content) == [PEOPLE[0], 3, 4, 5]
+    padded = read(tmp_path, content, pad_short_rows=True)
+    assert padded == [PEOPLE[0], {"id": "p2", "name": "Ben"}, {"id": "p3"}, 5]

@@ -118,7 +118,7 @@ def test_a_bad_row_does_not_affect_later_rows(tmp_path: Path) -> None:
     found = rows(tmp_path, content, options=ReadOptions(encoding="utf-8"))
     assert [type(row) for row in found] == [BadRow, BadRow, BadRow, NodeRow]
     whys = [row.why for row in found if isinstance(row, BadRow)]
-    assert whys[0] == "has 1 fields, the header has 2"
+    assert whys[0] == "has 1 fields, the header has 2; --pad-short-rows accepts it"
     assert whys[1] == "not UTF-8"
     assert whys[2].startswith("invalid CSV: ")
     assert found[-1] == NodeRow(5, None, [], {"name": "good", "age": 3})

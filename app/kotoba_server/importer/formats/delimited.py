@@ -150,10 +150,13 @@ class _Body:
                 fields = rejoined(fields, self._width)
             if self._options.ignore_extra_columns:
                 fields = fields[: self._width]
-            if len(self._names) <= len(fields) <= self._width:
+            needed = 1 if self._options.pad_short_rows else len(self._names)
+            if needed <= len(fields) <= self._width:
                 fields = fields + [""] * (self._width - len(fields))
             else:
                 why = f"has {len(fields)} fields, the header has {len(self._names)}"
                 if self._lines.number > record.line:
                     why += f"; a quote continues it to line {self._lines.number}"
+                elif len(fields) < needed:
+                    why += "; --pad-short-rows accepts it"
         return Batch([BadRow(record.line, why)], [end]) if why else _Row(record.line, fields, end)

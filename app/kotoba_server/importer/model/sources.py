@@ -40,6 +40,7 @@ class ReadOptions:
     backslash_escapes: bool | None = None
     ignore_empty_strings: bool | None = None
     ignore_extra_columns: bool = False
+    pad_short_rows: bool = False
     nulls: tuple[str, ...] = ()
     decimal: str | None = None
     date_format: str | None = None

@@ -27,7 +27,7 @@ _STANDARD: Final = {
     "float": re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?"),
     "bool": re.compile(r"(?i)true|false|1|0"),
 }
-_ALWAYS_FAILED: Final = re.compile(r"has \d+ fields, the header has \d+")
+_ALWAYS_FAILED: Final = re.compile(r"has \d+ fields, the header has \d+(; --pad.*)?")
 
 
 def require_same_rows(source: Source) -> None:
