@@ -78,7 +78,7 @@ class ImportOptions:
     ] = None
     delimiter: Annotated[
         str | None,
-        Option(help="CSV field separator.  [detected]", metavar="CHARACTER"),
+        Option(help="CSV field separator.  [detected]", metavar="TEXT"),
     ] = None
     list_delimiter: Annotated[str, Option(help="Separator of list items.", metavar="TEXT")] = ";"
     dry_run: Annotated[

@@ -190,3 +190,16 @@ def test_short_rows_are_padded_only_on_request(tmp_path):
     assert read(tmp_path, content) == [PEOPLE[0], 3, 4, 5]
     padded = read(tmp_path, content, pad_short_rows=True)
     assert padded == [PEOPLE[0], {"id": "p2", "name": "Ben"}, {"id": "p3"}, 5]
+
+
+@pytest.mark.parametrize("delimiter", ["::", "||", "\t|\t", " +++$+++ ", "<SEP>"])
+@pytest.mark.parametrize(
+    ("field", "title"), [("a, b|c:", "a, b|c:"), ('"a~b"', "a~b"), ('"A" Team', '"A" Team')]
+)
+def test_a_delimiter_may_have_several_characters(tmp_path, delimiter, field, title):
+    content = f"1~{field}\n2~Up\n".replace("~", delimiter)
+    given = None if delimiter == "::" else delimiter
+    assert read(tmp_path, content, "a.dat", delimiter=given, node_header="id,title") == [
+        {"id": "1", "title": title.replace("~", delimiter)},
+        {"id": "2", "title": "Up"},
+    ]

@@ -28,6 +28,7 @@ from kotoba_server.importer.formats.csv_records import (
     RecordReader,
     rejoined,
 )
+from kotoba_server.importer.formats.signatures import DOUBLE_COLONS
 from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded
 from kotoba_server.importer.model.sources import Source
 
@@ -123,12 +124,14 @@ def _records(body: str, dialect: Dialect, before: int = 0, width: int = 0) -> li
 def _delimiter(source: Source, body: str) -> str:
     """Choose the delimiter that gives the header and most rows the same number of fields."""
     candidates = dict.fromkeys(source.delimiter + _DELIMITERS)
+    is_plain_text = not re.search(r"(?i)\.[ct]sv", source.path.name)
+    if is_plain_text and DOUBLE_COLONS.match(body):
+        candidates["::"] = None
     scores = {one: _score(source, one, body) for one in candidates}
     best = max(scores, key=scores.__getitem__)
     if scores[best][1]:
         return best
     fit, width = _score(source, " ", body)
-    is_plain_text = not re.search(r"(?i)\.[ct]sv", source.path.name)
     is_table = source.kind == "edges" or (is_plain_text and fit == 1 and _SPACED_NAMES.match(body))
     return " " if width and is_table else source.delimiter
 
@@ -170,7 +173,8 @@ def _quoting(source: Source, delimiter: str, body: str, notes: list[str]) -> Dia
         if escaped < plain:
             notes.append("a backslash escapes quotes (--no-legacy-style-quoting)")
             dialect = escaping
-    return replace(dialect, has_literal_quotes=delimiter == "\t" and options.quote is None)
+    is_seldom_quoted = delimiter == "\t" or len(delimiter) > 1
+    return replace(dialect, has_literal_quotes=is_seldom_quoted and options.quote is None)
 
 
 def _check_quotes(rows: Sequence[Record], notes: list[str]) -> None:

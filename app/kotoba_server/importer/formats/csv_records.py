@@ -9,7 +9,7 @@ from __future__ import annotations
 import csv
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import repeat
 from typing import Final, NamedTuple
 
@@ -24,6 +24,8 @@ JOINS_ROWS: Final = (
     "quotes join lines that each look like a row; give --quote none if the quotes are text, or "
     "--multiline-fields if the lines are one row"
 )
+_LONG_DELIMITER: Final = "\ud800"
+"""Stands for a delimiter of several characters. Valid text never contains a surrogate."""
 _ESCAPE: Final = re.compile(r'\\(["\\])')
 
 
@@ -42,6 +44,10 @@ class Dialect:
 
     def parse(self, lines: Iterable[str]) -> Iterator[list[str]]:
         """Iterating raises csv.Error."""
+        if len(delimiter := self.delimiter) > 1:
+            marked = (line.replace(delimiter, _LONG_DELIMITER) for line in lines)
+            rows = replace(self, delimiter=_LONG_DELIMITER).parse(marked)
+            return ([field.replace(_LONG_DELIMITER, delimiter) for field in row] for row in rows)
         csv.field_size_limit(ROW_BYTES_MAX)
         return csv.reader(
             map(_unescaped, lines) if self.backslash_escapes else lines,
@@ -59,7 +65,7 @@ class Dialect:
         if not (self.skips_spaces or (self.quote and self.quote in text) or "\r" in text):
             if set(map(str.count, lines, repeat(delimiter))) != {width - 1}:
                 return None
-            cells = text.removesuffix("\n").replace("\n", delimiter).split(delimiter)
+            cells = text.removesuffix("\n").replace(delimiter, "\n").split("\n")
             return [cells[place::width] for place in range(width)]
         try:
             columns = list(zip(*self.parse(lines), strict=True))

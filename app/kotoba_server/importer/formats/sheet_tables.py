@@ -59,7 +59,8 @@ def table_of(source: Source, rows: Callable[[], Iterator[SheetRow]], notes: list
             notes.append(f"skipped the title above the header in row {head[titles].line}")
     else:
         left = min(_filled(row)[0] for row in head)
-        given = next(csv.reader([source.header], delimiter=source.delimiter))
+        delimiter = source.delimiter if len(source.delimiter) == 1 else ","
+        given = next(csv.reader([source.header], delimiter=delimiter))
         names, skipped = [""] * left + given, 0
     if source.options.skip_lines is None and _is_units_row(head[skipped:]):
         notes.append(f"skipped the units in row {head[skipped].line} (--skip-lines 0 keeps them)")

@@ -13,6 +13,7 @@ from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import READ_ERRORS, unpacked
 
 __all__ = [
+    "DOUBLE_COLONS",
     "head_of",
     "is_apoc",
     "is_cytoscape_list",
@@ -29,6 +30,8 @@ __all__ = [
     "unsupported_by_hint",
 ]
 
+DOUBLE_COLONS: Final = re.compile(r"(?i)(\d+|\w*id)::")
+"""The start of a row or header whose delimiter is ``::``, as in MovieLens."""
 _HEAD_BYTES: Final = 64 << 10
 _XML_ROOT: Final = re.compile(
     r"(?:<\?.*?\?>\s*|<!--.*?-->\s*|<!DOCTYPE[^>\[]*(?:\[.*?\])?\s*>\s*)*+<(?:[\w.-]+:)?([\w.-]+)",
@@ -211,7 +214,7 @@ def is_delimited(head: bytes) -> bool:
         width, count = widths.most_common(1)[0]
         if 2 * count > widths.total() and (width > 1 or (delimiter == " " and len(widths) == 1)):
             return True
-    return False
+    return DOUBLE_COLONS.match(lines[0]) is not None
 
 
 def unsupported_by_hint(head: bytes, name: str) -> str | None:

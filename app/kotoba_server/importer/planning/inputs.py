@@ -132,7 +132,7 @@ def _source(
     kind: Kind, text: str, labels: tuple[str, ...], match: Match, options: ImportOptions
 ) -> Source:
     path, part = _path_and_part(match.path)
-    chosen = "parquet" if match.files else _format_of(path, options.format)
+    chosen = "parquet" if match.files else _format_of(path, options)
     if part is None and chosen == "spreadsheet":
         part = options.sheet
     if part is not None and not FORMATS[chosen].has_parts:
@@ -146,7 +146,7 @@ def _source(
         files=match.files,
         labels=labels,
         header=options.node_header if kind == "nodes" else options.edge_header,
-        delimiter=_character("--delimiter", options.delimiter) or delimiter,
+        delimiter=_delimiter(options.delimiter) or delimiter,
         detects_delimiter=options.delimiter is None,
         list_delimiter=_unescaped(options.list_delimiter),
         options=_read_options(options),
@@ -154,8 +154,8 @@ def _source(
     )
 
 
-def _format_of(path: Path, given: str | None) -> str:
-    if given is None:
+def _format_of(path: Path, options: ImportOptions) -> str:
+    if options.format is None:
         _refuse_script(path)
     if path.exists() and not path.is_file():
         why = "not a regular file; it has to be read more than once"
@@ -167,7 +167,7 @@ def _format_of(path: Path, given: str | None) -> str:
         why = (error.strerror or str(error)).lower()
         raise CommandFailed(f"cannot read {path}: {why}", exit_code=2) from None
     try:
-        chosen = given or guess_format(path)
+        chosen = options.format or guess_format(path) or ("csv" if options.delimiter else None)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
     if chosen is None:
@@ -222,6 +222,15 @@ def _read_options(options: ImportOptions) -> ReadOptions:
         comment="" if options.comment == "none" else options.comment,
         id_type=id_types[id_type],
     )
+
+
+def _delimiter(text: str | None) -> str | None:
+    if text is None:
+        return None
+    delimiter = _unescaped(text).replace("\\t", "\t")
+    if not re.fullmatch(r'[^\r\n]|[^\r\n"A-Za-z0-9]+|<\w+>', delimiter):
+        raise CommandFailed("--delimiter: one character, tab, or signs such as ::", exit_code=2)
+    return delimiter
 
 
 def _character(option: str, text: str | None) -> str | None:
