@@ -83,3 +83,19 @@ def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
     files = {"a.csv": "n\n1\nabout 2\n3\n"}
     ((source, _),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
     assert source.hints == ("n stayed text because of 'about 2' in line 3",)
+
+
+@pytest.mark.parametrize(
+    ("kind", "cells", "expected"),
+    [
+        ("float", ["[0.125, -2]", "[ 1.  2e-3]", "[]"], [[0.125, -2.0], [1.0, 0.002], []]),
+        ("int", ["[1,234]", "{5,6}", "7"], [[1, 234], [5, 6], [7]]),
+        ("date", ['["2024-01-02"]'], [dates("date", "2024-01-02")]),
+        ("string", [r'["a, \"b", ""]', "", "['c' 'd']"], [['a, "b', ""], None, ["c", "d"]]),
+        ("string", ["[Neo]", "[Mr Smith, O'Neil]"], [["Neo"], ["Mr Smith", "O'Neil"]]),
+        ("string", ["[draft]"], [["[draft]"]]),
+        ("string", ["[0, 1]", "open"], [["[0, 1]"], ["open"]]),
+    ],
+)
+def test_a_list_may_be_in_brackets(tmp_path, kind, cells, expected):
+    assert repr(values(tmp_path, cells, f"v:{kind}[]")) == repr(expected)

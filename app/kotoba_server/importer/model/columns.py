@@ -28,6 +28,7 @@ from cluster_core.graph.model.spatial import Point, system_named
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
 from kotoba_server.connection.json_input import BadJson, read_json
+from kotoba_server.importer.model.bracketed_lists import bracketed_items
 from kotoba_server.importer.model.notations import (
     BOOLEANS,
     NULL_MARKERS,
@@ -347,6 +348,8 @@ _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
 _TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", "point", *TEMPORAL_TYPES})
 _NULLABLE: Final = _TRIMMED - {"bytes"}
 """The types that no null marker is a value of."""
+_NEVER_BRACKETED: Final = _TRIMMED - {"point"}
+"""The types of which no single value is in brackets or braces."""
 
 
 def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
@@ -362,6 +365,11 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
         return None
     if not column.is_list:
         return _scalar(column, field)
+    if isinstance(field, str) and (column.kind in _NEVER_BRACKETED or column.notation.has_brackets):
+        texts = bracketed_items(field, are_words=column.kind in ("int", "float", "bool"))
+        if texts is not None:  # Commas separate the items, so none is a decimal comma.
+            column = replace(column, notation=column.notation._replace(decimal="."))
+            field = texts
     items: Sequence[Any] = field.split(list_delimiter) if isinstance(field, str) else field
     if not isinstance(items, list):
         raise BadValue(f"{field!r} is not a list")

@@ -46,6 +46,8 @@ class Notation(NamedTuple):
     """A format of ``strptime``."""
     nulls: frozenset[str] = frozenset()
     """Missing values, even in text."""
+    has_brackets: bool = False
+    """If true, lists of strings are in brackets. Otherwise a bracket is part of a string."""
 
 
 _TO_ASCII: Final = {0x2212: "-", 0xA0: " ", 0x202F: " ", 0x2019: "'"} | {

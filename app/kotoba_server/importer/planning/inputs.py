@@ -31,6 +31,7 @@ from kotoba_server.importer.planning.inference import with_shared_types
 from kotoba_server.importer.planning.paths import Match, matches
 from kotoba_server.importer.planning.plain_headers import with_roles
 from kotoba_server.importer.planning.samples import field_names, sample_of
+from kotoba_server.importer.planning.string_lists import with_bracketed_lists
 from kotoba_server.importer.reading import content_of, holds_both
 
 __all__ = ["sources_of"]
@@ -57,6 +58,7 @@ def sources_of(options: ImportOptions) -> list[Source]:
             for source, sample in zip(sources, samples, strict=True)
         ]
         sources = with_roles(sources, samples, has_foreign_keys=bool(options.foreign_keys))
+        sources = list(map(with_bracketed_lists, sources, samples))
         return with_shared_types(sources, samples)
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
