@@ -23,6 +23,7 @@ def dates(kind, *texts):
         (["1", "-20", "", "NULL"], [1, -20, None, None]),
         (["1", "2.5", "1e-3"], [1.0, 2.5, 0.001]),
         (["1985.0", ""], [1985, None]),
+        (["1.50", "2.5", "3", "3.0"], [1.5, 2.5, 3.0, 3.0]),
         (["1.0", "2.0"], [1.0, 2.0]),
         (["1.234", "2"], [1.234, 2.0]),
         (["1,234", "2,5"], [1.234, 2.5]),
@@ -43,6 +44,8 @@ def test_a_type_is_inferred(tmp_path, cells, expected):
         ["12", "01234"],
         ["+4930123"],
         ["12E3"],
+        ["1.1", "1.10"],
+        ["2.20", *["1.5"] * 7_000, "2.2"],
         ["1", "9223372036854775808"],
         ["0.5", "9007199254740993"],
         ["0.12345678901234567891"],
@@ -99,3 +102,13 @@ def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
 )
 def test_a_list_may_be_in_brackets(tmp_path, kind, cells, expected):
     assert repr(values(tmp_path, cells, f"v:{kind}[]")) == repr(expected)
+
+
+def test_codes_are_told_from_quantities_across_the_parts_of_a_table(tmp_path):
+    header = "id,clause,appVersion,unit_price\n"
+    files = {"a.csv": header + "1,4.1,3.9,2.5\n", "b.csv": header + "1.0,4.10,3.10,2.50\n"}
+    rows = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"], infer_types=True)
+    assert [list(row.properties.values()) for row in rows] == [
+        ["1", "4.1", "3.9", 2.5],
+        ["1.0", "4.10", "3.10", 2.5],
+    ]

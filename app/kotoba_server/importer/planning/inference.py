@@ -7,6 +7,7 @@ A column is judged by all its values, in a pass before anything is written. With
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
@@ -24,10 +25,11 @@ from kotoba_server.importer.model.notations import (
     number_readings,
 )
 from kotoba_server.importer.model.sources import BadSource, Source
+from kotoba_server.importer.planning.codes import Fractions, lost_code
 from kotoba_server.importer.planning.samples import Field, Sample, cell_batches, cells_of
 from kotoba_server.importer.reading import content_of
 
-__all__ = ["with_shared_types", "with_types"]
+__all__ = ["with_shared_types"]
 
 _NUMERIC: Final = frozenset({"int", "float"})
 _DATED: Final = frozenset({"date", "localdatetime", "datetime"})
@@ -64,6 +66,7 @@ class _Survey:
     has_gaps: bool = False
     has_fractions: bool = False
     has_long_ints: bool = False
+    fractions: Fractions = field(default_factory=Fractions)
 
     @property
     def is_open(self) -> bool:
@@ -84,6 +87,7 @@ class _Survey:
 
     def add(self, cells: Sequence[Any], lines: Sequence[int], list_delimiter: str) -> None:
         texts = dict.fromkeys(cell for cell in cells if isinstance(cell, str))
+        self.fractions.add("\n".join(texts))
         if self._add_plain_numbers(texts):
             return
         for cell in texts:
@@ -160,12 +164,13 @@ def _date_kind(iso: str) -> str:
     return kind
 
 
-def with_types(source: Source, sample: Sample) -> Source:
+def _with_types(source: Source, sample: Sample, fractions: defaultdict[str, Fractions]) -> Source:
     """Add inferred types and notations to a table's columns. Raises BadSource if one is unclear."""
     if not sample.lines:
         return source
     surveys = _surveys(source, sample)
     for survey in surveys:
+        survey.fractions = fractions[survey.sampled.key]
         survey.add(survey.sampled.cells, sample.lines, source.list_delimiter)
     sampled = surveys
     if not source.options.infer_types:
@@ -198,13 +203,20 @@ def with_shared_types(sources: Sequence[Source], samples: Sequence[Sample]) -> l
 
     Integers widen to floats and dates to timestamps. Any other mixture stays text.
     """
-    typed = list(map(with_types, sources, samples))
+    typed = list(sources)
     tables: dict[object, list[int]] = {}
     for place, (source, sample) in enumerate(zip(sources, samples, strict=True)):
         if source.options.infer_types and sample.is_text and source.labels:
             header = tuple(one.text for one in sample.fields)
             tables.setdefault((source.kind, source.labels, header), []).append(place)
+        else:
+            tables[place] = [place]
     for parts in tables.values():
+        fractions = defaultdict[str, Fractions](Fractions)
+        for part in parts:
+            typed[part] = _with_types(sources[part], samples[part], fractions)
+        if not (sources[parts[0]].options.infer_types and samples[parts[0]].is_text):
+            continue
         for place, one in enumerate(samples[parts[0]].fields):
             columns = {
                 part: column_of(typed[part], one.text, one.key)
@@ -223,7 +235,33 @@ def with_shared_types(sources: Sequence[Source], samples: Sequence[Sample]) -> l
             for part, column in columns.items() if len(kinds) > 1 else ():
                 shared = replace(column, kind=kind)
                 typed[part] = replace(typed[part], implied={**typed[part].implied, one.key: shared})
+            checked = _with_codes([typed[part] for part in columns], one, fractions[one.key])
+            for part, source in zip(columns, checked, strict=True):
+                typed[part] = source
     return typed
+
+
+def _with_codes(parts: Sequence[Source], sampled: Field, fractions: Fractions) -> Sequence[Source]:
+    """Take back the inferred type float from a column that holds codes."""
+    key = sampled.key
+    columns = [column_of(part, sampled.text, key) for part in parts]
+    floats = [column for column in columns if column.kind == "float"]
+    cells = (cell for part in parts for cell in cells_of(part, key))
+    if not floats or (code := lost_code(floats[0], fractions, cells)) is None:
+        return parts
+    name = floats[0].name
+    hint = (
+        f"{name} stayed text, because a float would drop the last zero of {code!r}; "
+        f"--map '{sampled.text}={name}:float' converts it"
+    )
+    return [
+        replace(
+            part,
+            implied={**part.implied, key: replace(column, kind=None)},
+            hints=(*part.hints, hint),
+        )
+        for part, column in zip(parts, columns, strict=True)
+    ]
 
 
 def _has_long_ints(source: Source, key: str) -> bool:
