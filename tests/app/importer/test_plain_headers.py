@@ -127,3 +127,18 @@ def test_the_parts_of_a_table_get_the_same_inferred_types(tmp_path):
     first, _ = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"], infer_types=True)
     at = {"/": {"localdatetime": "2024-01-02T00:00"}}
     assert repr(first.properties) == repr({"zip": "20095", "x": 1.0, "n": 7, "at": at})
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "personId,townId,from,to\n2,7,2001,2005\n",
+        "start,end,person_id,town_id\n2020-01-31,,2,7\n",
+        "src,dst,from,to\n2,7,09:00,17:00\n",
+        "from,to,personId,townId\n2,7,2001,7\n",
+    ],
+)
+def test_a_period_is_not_taken_for_the_ends(tmp_path, content):
+    files = {"people.csv": "id\n2\n2001\n2005\n", "towns.csv": "id\n7\n", "e.csv": content}
+    edge = rows_of(tmp_path, files, NODES, ["R=e.csv"])[-1]
+    assert (edge.source[1], edge.target[1]) == ("2", "7")

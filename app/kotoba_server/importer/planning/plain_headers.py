@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 
 from kotoba_server.importer.model.columns import Column, Role
 from kotoba_server.importer.model.headers import column_of
+from kotoba_server.importer.model.notations import NULL_MARKERS
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.samples import Field, Sample, cells_of
 
@@ -55,6 +56,8 @@ _TYPES: Final = (
 _DIRECTIONS: Final = frozenset({"directed", "undirected", "mixed"})
 """The values of Gephi's ``Type`` column."""
 _LABELS: Final = re.compile(r"[^\W\d]\w*(?:;\w+)*")
+_YEAR: Final = re.compile(r"(1[5-9]|20)\d\d(\.0)?")
+_NUMBER_OR_TIME: Final = re.compile(r"-?\d[\d.,:/TZAPM +-]*$|.*\b(1[5-9]|20)\d\d\b")
 _QUALIFIED_ID: Final = re.compile(r"(?i)([^\W\d]\w*)\.id(?:\.\d)?")
 
 
@@ -337,7 +340,7 @@ def _overlap(nodes: Sequence[_File]) -> bool:
 
 def _ends(file: _File, nodes: Sequence[_File]) -> list[_End]:
     roles: tuple[Role, Role] = ("start", "end")
-    pair = _named_pair(file) or _referring_pair(file, nodes)
+    pair = _best_pair(file, nodes)
     ends = []
     for place, role in enumerate(roles):
         if declared := file.having(role):
@@ -352,15 +355,41 @@ def _ends(file: _File, nodes: Sequence[_File]) -> list[_End]:
     return ends
 
 
-def _named_pair(file: _File) -> Sequence[_Plain]:
+def _best_pair(file: _File, nodes: Sequence[_File]) -> Sequence[_Plain]:
+    """Choose the ends by name, unless those columns are a range and another pair has ids."""
+    first, *others = *_named_pairs(file), _referring_pair(file, nodes)
+    for pair in filter(None, others):
+        if _is_range(first, pair, nodes) and all(_has_ids(end, nodes) for end in pair):
+            start, end = (plain.field.text for plain in pair)
+            file.notes.append(f"the ends are {start} and {end} (--map COLUMN=:START_ID)")
+            return pair
+    return first
+
+
+def _is_range(pair: Sequence[_Plain], rivals: Sequence[_Plain], nodes: Sequence[_File]) -> bool:
+    """Test whether ``from`` and ``to`` hold times or offsets. A year may be an id by chance."""
+    if pair[0].word not in ("from", "start") or any(end.column.role != "property" for end in pair):
+        return False
+    values = [value for value in pair[0].values if value not in NULL_MARKERS]
+    if all(map(_YEAR.fullmatch, values)):
+        named = [file for rival in rivals for file in _referred_to(rival, nodes)]
+        nodes = [file for file in nodes if all(file is not other for other in named)]
+    return all(map(_NUMBER_OR_TIME.match, values)) and not _has_ids(pair[0], nodes)
+
+
+def _has_ids(column: _Plain, nodes: Sequence[_File]) -> bool:
+    names = {value.strip().encode(errors="replace") for value in column.values}
+    return not names.isdisjoint(_all_ids(nodes))
+
+
+def _named_pairs(file: _File) -> Iterator[Sequence[_Plain]]:
     starts, ends = file.having("start"), file.having("end")
     for suffix in _END_SUFFIXES:
         for first, second in _ENDS:
             start = starts[0] if starts else file.named(first + suffix)
             end = ends[0] if ends else file.named(second + suffix)
             if start and end:
-                return start, end
-    return ()
+                yield start, end
 
 
 def _referring_pair(file: _File, nodes: Sequence[_File]) -> Sequence[_Plain]:
