@@ -6,7 +6,8 @@ import pytest
 
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow
-from tests.app.importer.planned import rows_of
+from kotoba_server.importer.model.sources import BadSource
+from tests.app.importer.planned import planned, rows_of
 
 TWO_LABELS = {"people.csv": "id,name\n1,Ada\n2,Ben\n", "towns.csv": "id,name\n1,Ely\n"}
 NODES = ["Person=people.csv", "Town=towns.csv"]
@@ -142,3 +143,26 @@ def test_a_period_is_not_taken_for_the_ends(tmp_path, content):
     files = {"people.csv": "id\n2\n2001\n2005\n", "towns.csv": "id\n7\n", "e.csv": content}
     edge = rows_of(tmp_path, files, NODES, ["R=e.csv"])[-1]
     assert (edge.source[1], edge.target[1]) == ("2", "7")
+
+
+@pytest.mark.parametrize(
+    ("start", "nodes", "labels", "spaces", "note"),
+    [
+        ("userId", ["Book=n.csv"], [], ("User", ""), "its own ID space"),
+        ("shop_id", ["Book=n.csv"], ["Shop"], ("Shop", ""), "its own ID space"),
+        ("user", [], [], ("User", "Book"), "its own ID space"),
+        ("sequelId", ["Book=n.csv"], ["Book"], ("", ""), "sequelId=:START_ID(Sequel)"),
+    ],
+)
+def test_two_kinds_of_node_do_not_share_ids(tmp_path, start, nodes, labels, spaces, note):
+    files = {"n.csv": "id\n1\n2\n", "e.csv": f"{start},bookId\n1,2\n3,1\n"}
+    options = {"create_missing_nodes": True, "missing_labels": labels}
+    ends = [f"{start}=:START_ID", "bookId=:END_ID"]
+    source, (edge, _) = planned(tmp_path, files, nodes, ["R=e.csv"], columns=ends, **options)[-1]
+    assert (edge.source[0], edge.target[0]) == spaces
+    assert note in source.notes[0]
+
+
+def test_the_refusal_of_unknown_ends_names_every_remedy(tmp_path):
+    with pytest.raises(BadSource, match=r":START_ID\(User\).*--edge-header source,type,target"):
+        rows_of(tmp_path, {"e.tsv": "ada\tknows\tben\nben\tlikes\tcy\n"}, [], ["e.tsv"])

@@ -93,7 +93,9 @@ HEADER_OF: Final[dict[Role, str]] = {
 }
 _HOW_TO_MAP: Final = (
     "; name the ends source and target, or map them and the nodes' id, for example "
-    "--map buyer=:START_ID --map item=:END_ID --map name=name:ID"
+    "--map buyer=:START_ID --map item=:END_ID --map name=name:ID. If the ends are two kinds "
+    "of node whose ids overlap, add their labels, as in --map 'buyer=:START_ID(User)'. If the "
+    "first line is data, name the columns, as in --edge-header source,type,target"
 )
 
 

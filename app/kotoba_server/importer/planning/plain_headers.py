@@ -24,7 +24,7 @@ from kotoba_server.importer.model.notations import NULL_MARKERS
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.planning.samples import Field, Sample, cells_of
 
-__all__ = ["with_roles"]
+__all__ = ["END_NAMES", "nouns_of", "with_roles", "word_of"]
 
 _IDS: Final = ("id", "nodeid", "vertexid")
 _ENDS: Final = (
@@ -42,6 +42,7 @@ _ENDS: Final = (
     ("subject", "object"),
     ("head", "tail"),
 )
+END_NAMES: Final = frozenset(chain.from_iterable(_ENDS))
 _END_SUFFIXES: Final = ("id", "nodeid", "node", "")
 _TYPES: Final = (
     "relationshiptype",
@@ -67,7 +68,7 @@ class _Plain(NamedTuple):
 
     @property
     def word(self) -> str:
-        return _word(self.column.name or "")
+        return word_of(self.column.name or "")
 
     @property
     def values(self) -> list[str]:
@@ -95,13 +96,6 @@ class _File:
     @property
     def has_plain_id(self) -> bool:
         return self.id is not None and self.id.column.role != "id"
-
-    @property
-    def nouns(self) -> list[str]:
-        """The words for this file's nodes: its labels, and its name in the singular."""
-        stem = _word(self.source.path.name.partition(".")[0]).rstrip("0123456789")
-        singulars = (stem, stem.removesuffix("s"), re.sub("ies$", "y", stem))
-        return [*map(_word, self.source.labels), *singulars]
 
     @property
     def own_space(self) -> str:
@@ -162,8 +156,15 @@ def with_roles(
     ]
 
 
-def _word(name: str) -> str:
+def word_of(name: str) -> str:
     return re.sub(r"[\W_]", "", name.casefold())
+
+
+def nouns_of(source: Source) -> list[str]:
+    """Return the words for a file's nodes: its labels, and its name in the singular."""
+    stem = word_of(source.path.name.partition(".")[0]).rstrip("0123456789")
+    singulars = (stem, stem.removesuffix("s"), re.sub("ies$", "y", stem))
+    return [*map(word_of, source.labels), *singulars]
 
 
 def _file(source: Source, sample: Sample) -> _File:
@@ -203,7 +204,7 @@ def _find_id(file: _File) -> None:
     if declared := file.having("id"):
         file.id, file.space = declared[0], declared[0].column.space
         return
-    found = file.named(*_IDS, *(f"{noun}id" for noun in file.nouns))
+    found = file.named(*_IDS, *(f"{noun}id" for noun in nouns_of(file.source)))
     if found is None or found.column.is_list:
         return
     name = found.field.text.strip()
@@ -346,7 +347,7 @@ def _ends(file: _File, nodes: Sequence[_File]) -> list[_End]:
         if declared := file.having(role):
             for one in declared:
                 space = one.column.space
-                ends.append(_End(file, role, one, space, _called(_word(space), nodes)))
+                ends.append(_End(file, role, one, space, _called(word_of(space), nodes)))
         elif pair and pair[place].column.role == "property":
             one = pair[place]
             qualified = _QUALIFIED_ID.fullmatch(one.column.name or "")
@@ -413,8 +414,8 @@ def _referred_to(plain: _Plain, nodes: Sequence[_File]) -> list[_File]:
 
 
 def _called(noun: str, nodes: Sequence[_File]) -> list[_File]:
-    labelled = [file for file in nodes if noun in map(_word, file.source.labels)]
-    return (labelled or [file for file in nodes if noun in file.nouns]) if noun else []
+    labelled = [file for file in nodes if noun in map(word_of, file.source.labels)]
+    return (labelled or [file for file in nodes if noun in nouns_of(file.source)]) if noun else []
 
 
 def _resolve(end: _End, nodes: Sequence[_File]) -> None:
