@@ -67,8 +67,8 @@ class ImportOptions:
     format: Annotated[
         str | None,
         Option(
-            help="csv, ndjson, json, apoc, graphml, spreadsheet, parquet, arrow, edgelist or mtx. "
-            "Default: by content and suffix.",
+            help="csv, ndjson, json, apoc, browser, graphml, spreadsheet, parquet, arrow, edgelist "
+            "or mtx. Default: by content and suffix.",
             metavar="NAME",
         ),
     ] = None

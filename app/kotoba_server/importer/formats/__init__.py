@@ -35,6 +35,7 @@ class Format(NamedTuple):
 FORMATS: Final[dict[str, Format]] = {
     "csv": Format("delimited", (".csv", ".tsv")),
     "apoc": Format("apoc", (), signatures.is_apoc),
+    "browser": Format("browser", (), signatures.is_browser),
     "ndjson": Format("ndjson", (".ndjson", ".jsonl"), signatures.is_json_lines),
     "json": Format("json_arrays", (".json",), signatures.is_json, has_parts=True),
     "graphml": Format("graphml", (".graphml",), signatures.is_graphml),

@@ -17,7 +17,7 @@ from kotoba_server.importer.model.content import Batch, Document, Graph
 from kotoba_server.importer.model.rows import BadRow, Row
 from kotoba_server.importer.model.sources import Source
 
-__all__ = ["holds_both", "read"]
+__all__ = ["holds_both", "kind_of", "read", "row_of"]
 
 _GROUPED: Final = re.compile(r'\{\s*"(nodes|rels)"')
 _FIELDS: Final = frozenset({"type", "id", "labels", "label", "properties", "start", "end"})
@@ -26,14 +26,14 @@ _FIELDS: Final = frozenset({"type", "id", "labels", "label", "properties", "star
 def read(source: Source, raw: Stream) -> Graph:
     rows = GraphRows(source, "APOC")
     return Graph(
-        Batch([_row(rows, line, value)], [end])
+        Batch([row_of(rows, line, value)], [end])
         for line, value, end in _documents(source, raw)
-        if _kind(value) == source.kind
+        if kind_of(value) == source.kind
     )
 
 
 def holds_both(source: Source, raw: Stream) -> bool:
-    return any(_kind(document.value) != source.kind for document in _documents(source, raw))
+    return any(kind_of(document.value) != source.kind for document in _documents(source, raw))
 
 
 def _documents(source: Source, raw: Stream) -> Iterator[Document]:
@@ -50,12 +50,12 @@ def _documents(source: Source, raw: Stream) -> Iterator[Document]:
     yield from stream.top_level_documents()
 
 
-def _kind(value: Any) -> str:
+def kind_of(value: Any) -> str:
     """Count an unreadable entry among the nodes, so that it is listed once."""
     return "edges" if isinstance(value, dict) and value.get("type") == "relationship" else "nodes"
 
 
-def _row(rows: GraphRows, line: int, entity: Any) -> Row:
+def row_of(rows: GraphRows, line: int, entity: Any) -> Row:
     if isinstance(entity, BadRow):
         return entity
     if not isinstance(entity, dict) or entity.get("type") not in ("node", "relationship"):
@@ -96,7 +96,7 @@ def _value(value: Any) -> Any:
     """Convert points, the only objects among the values."""
     if isinstance(value, list):
         return [_value(item) if isinstance(item, dict) else item for item in value]
-    if isinstance(value, dict) and "crs" in value:
+    if isinstance(value, dict) and ("crs" in value or "srid" in value):
         entries = {name: item for name, item in value.items() if item is not None}
         return value_to_json(Point.from_map(entries))
     return value

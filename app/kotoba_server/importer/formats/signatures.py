@@ -16,6 +16,7 @@ __all__ = [
     "DOUBLE_COLONS",
     "head_of",
     "is_apoc",
+    "is_browser",
     "is_cytoscape_list",
     "is_delimited",
     "is_edge_list",
@@ -49,6 +50,10 @@ _APOC_PREFIX: Final = re.compile(
 _CYTOSCAPE_LIST: Final = re.compile(
     r'(\{\s*"elements"\s*:\s*)?\[\s*\{\s*("group"\s*:\s*"(nodes|edges)"\s*,\s*)?"data"\s*:\s*\{\s*'
     r'"(id|source)"'
+)
+_BROWSER_ELEMENT: Final = re.compile(
+    r'"\s*:[\s\[]*\{\s*"identity"\s*:\s*(-?\d+|"\d+"|\{[^{}]*\})\s*,\s*'
+    r'("elementId"\s*:\s*"[^"]*"\s*,\s*)?"(labels|start)"\s*:'
 )
 _APOC_NODE: Final = re.compile(r'\{"type":"node","id":"[^"]+","(labels|properties)":')
 
@@ -180,6 +185,12 @@ def is_apoc(head: bytes) -> bool:
         case {"type": "relationship", "label": str(), "start": {"id": _}, "end": {"id": _}}:
             return True
     return False
+
+
+def is_browser(head: bytes) -> bool:
+    """Test for an array of records, with a node or a relationship as the value of a column."""
+    text = text_of(head)
+    return text.startswith("[") and _BROWSER_ELEMENT.search(text) is not None
 
 
 def is_cytoscape_list(head: bytes) -> bool:
