@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 VALUES = [
     *(-(1 << 63), (1 << 63) - 1, 1.0, -1e-300, True, b"", b"\xfb\xff", Link(CID_EXAMPLE)),
     *("", "NA", " a ", "=1+1", "'", 'a,"b"\t;\r\n<&>\r', "\0\x01\uffff", "-5", "é"),
-    *([], ["a;b", ""], ["a", "b"], [-1, 2], [1, 1.5, None], Point(1, 2)),
+    *([], ["a;b", ""], ["a", "b"], ["[a, b]"], [-1, 2], [1, 1.5, None], Point(1, 2)),
     Temporal("date", "1984-10-11"),
     Temporal("date", "-0001-01-01"),
     Temporal("localtime", "12:00:00.000000001"),

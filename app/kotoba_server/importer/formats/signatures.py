@@ -53,7 +53,7 @@ _CYTOSCAPE_LIST: Final = re.compile(
 )
 _BROWSER_ELEMENT: Final = re.compile(
     r'"\s*:[\s\[]*\{\s*"identity"\s*:\s*(-?\d+|"\d+"|\{[^{}]*\})\s*,\s*'
-    r'("elementId"\s*:\s*"[^"]*"\s*,\s*)?"(labels|start)"\s*:'
+    r'("elementId"\s*:\s*"[^"]*"\s*,\s*)?"(labels|start)"\s*:(?s:.{1,2000}?)"properties"'
 )
 _APOC_NODE: Final = re.compile(r'\{"type":"node","id":"[^"]+","(labels|properties)":')
 
