@@ -22,6 +22,10 @@ _CAUSES: Final = {
     "new-line character": "a carriage return outside quotes; use one kind of line end",
 }
 """Plain causes for the messages of the parser."""
+_STRICT_QUOTES: Final = (
+    'The \\" in this row was read as a quote; if backslashes are text, as in exported files, start '
+    "the server with --import-strict-quotes, or use `kotoba import`"
+)
 _QUOTED_EMPTY: Final = "\ud800"
 """Stands for ``""``. Decoded UTF-8 never contains a surrogate."""
 _IN_QUOTES: Final = re.compile(r'""?')
@@ -61,6 +65,7 @@ class _RewrittenLines:
         self._opening = re.compile(rf'(?<![^{re.escape(delimiter)}])"')
         self._special = _IN_QUOTES_WITH_BACKSLASH if backslash_escapes else _IN_QUOTES
         self._in_quotes = False
+        self.has_escaped_quote = False
 
     def __iter__(self) -> _RewrittenLines:
         return self
@@ -76,6 +81,8 @@ class _RewrittenLines:
                 if self._in_quotes and found.start() == opened_at:
                     parts.append(_QUOTED_EMPTY)
                 self._in_quotes, opened_at = not self._in_quotes, found.end()
+            elif token == '\\"':
+                self.has_escaped_quote = True
             parts.append(_UNESCAPED.get(token, token))
             end = found.end()
         return "".join(parts) + text[end:]
@@ -118,11 +125,18 @@ class CypherRecords(Records):
 
     def __init__(self, lines: Lines, delimiter: str, *, backslash_escapes: bool) -> None:
         super().__init__(lines, delimiter)
-        rewritten = _RewrittenLines(self._input, delimiter, backslash_escapes)
-        self._parser = csv.reader(rewritten, delimiter=delimiter, strict=True)
+        self._rewritten = _RewrittenLines(self._input, delimiter, backslash_escapes)
+        self._parser = csv.reader(self._rewritten, delimiter=delimiter, strict=True)
 
     def values(self) -> list[str | None] | None:
         """Like :meth:`read`, with nulls."""
-        if (fields := self.read()) is None:
+        self._rewritten.has_escaped_quote = False
+        try:
+            fields = self.read()
+        except BadRecord as error:
+            if self._rewritten.has_escaped_quote and str(error) != NO_UTF8:
+                raise BadRecord(f"{error}. {_STRICT_QUOTES}") from None
+            raise
+        if fields is None:
             return None
         return ["" if field == _QUOTED_EMPTY else field or None for field in fields]

@@ -97,6 +97,8 @@ async def test_a_map_has_exactly_the_named_columns(folder):
 MALFORMED = {
     "line 2: invalid CSV: a quote is never closed": lambda: b'a\n"b\nc\n',
     "line 3: invalid CSV: text follows a closing quote": lambda: b'"a\nb"\n"c"d\n',
+    "closing quote.*--import-strict-quotes": lambda: rb'"[""a\""b""]"',
+    "never closed.*--import-strict-quotes": lambda: rb'"C:\",1',
     "line 2: not UTF-8": lambda: "a\nZoë\n".encode("latin-1"),
     "line 1: not UTF-8 but UTF-16": lambda: "a,b\n".encode("utf-16"),
     "not UTF-8 but UTF-16": lambda: "a,b\n".encode("utf-16-le"),
