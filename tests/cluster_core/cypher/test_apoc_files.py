@@ -133,7 +133,7 @@ async def test_a_graph_is_exported_as_csv(server):
 async def test_a_graph_is_exported_as_json(server):
     call = """MATCH (a)-[r]->() CALL apoc.export.json.data([a], [r], null, $config) YIELD data
         RETURN data"""
-    lines = await value_of(server, call, config={"stream": True})
+    lines = await value_of(server, call, config={"stream": True, "useTypes": True})
     node, relationship = map(json.loads, lines.splitlines())
     assert (node["labels"], node["properties"]) == (["Ship"], {"name": "=A1", "no": -1})
     assert (relationship["label"], relationship["start"]["id"]) == ("AT", node["id"])
