@@ -117,6 +117,9 @@ async def test_csv_cells_stay_text_in_a_spreadsheet(server):
     )
     data = await value_of(server, call, query=query, config={"stream": True, "quotes": "none"})
     assert data.splitlines()[1] == '\'=A1,-1,"a;=1",[1],'
+    config = {"stream": True, "escapeFormulas": False}
+    data = await value_of(server, call, query=query, config=config)
+    assert data.splitlines()[1] == '"=A1","-1","a;=1","[1]",""'
 
 
 async def test_a_graph_is_exported_as_csv(server):

@@ -1,11 +1,17 @@
-"""The CSV of Neo4j's ``apoc.export.csv``: the columns of nodes, then those of relationships."""
+"""The CSV of Neo4j's ``apoc.export.csv``: the columns of nodes, then those of relationships.
+
+Kotoba's version of it puts an apostrophe before formulas, which is removed here. Neo4j's does not.
+Both have the same header, on which programs rely, so their ids tell them apart.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import compress
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, compress, islice
 from typing import Final
 
+from cluster_core.common.spreadsheets import unescaped
 from kotoba_server.importer.model.content import Batch, Cells, Table
 from kotoba_server.importer.model.sources import Source
 
@@ -18,6 +24,9 @@ _ROLES: Final = {
     "_end": ":END_ID",
     "_type": ":TYPE",
 }
+_OWN_ID: Final = re.compile(r"\d{12,}|b[a-z2-7]{50,}")
+"""A hash or a CID. Neo4j counts its nodes from 0."""
+_HEAD_BATCHES: Final = 3
 
 
 def _names(header: Sequence[str]) -> list[str]:
@@ -36,12 +45,26 @@ def part_of(source: Source, table: Table) -> Table:
     own = slice(start) if source.kind == "nodes" else slice(start, None)
     header = [_ROLES.get(name, text) for name, text in zip(names, table.header, strict=True)]
     notes = [*table.notes, f"the {source.kind} of an APOC export"]
-    return Table(header[own], _batches(source, table, start, own), is_text=True, notes=notes)
+    rest = iter(table.batches)
+    head = list(islice(rest, _HEAD_BATCHES))
+    batches = _batches(source, chain(head, rest), start, own)
+    cells = (batch.columns for batch in head if isinstance(batch, Cells))
+    if any(_OWN_ID.fullmatch(name) for columns in cells for name in (*columns[0], *columns[start])):
+        header, batches = list(map(unescaped, header)), map(_unescaped_batch, batches)
+    return Table(header[own], batches, is_text=True, notes=notes)
 
 
-def _batches(source: Source, table: Table, start: int, own: slice) -> Iterator[Cells | Batch]:
+def _unescaped_batch(batch: Cells | Batch) -> Cells | Batch:
+    if isinstance(batch, Batch):
+        return batch
+    return Cells(batch.lines, [list(map(unescaped, cells)) for cells in batch.columns], batch.ends)
+
+
+def _batches(
+    source: Source, batches: Iterable[Cells | Batch], start: int, own: slice
+) -> Iterator[Cells | Batch]:
     has_nodes = source.kind == "nodes"
-    for batch in table.batches:
+    for batch in batches:
         if isinstance(batch, Batch):
             if has_nodes:  # An unreadable row is listed once.
                 yield batch

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from cluster_core.common.spreadsheets import is_formula
+from cluster_core.common.spreadsheets import escaped, is_formula
 from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.conversions import JsonWriter
@@ -83,6 +83,9 @@ class CsvFormat(Format):
             raise argument_error("`quotes` takes 'always', 'ifNeeded' or 'none'")
         self._quotes_all = quotes in ("always", True)
         self._keeps_nulls = flag_option(config, "differentiateNulls", False)
+        self._escapes = flag_option(config, "escapeFormulas", True)
+        self._is_graph = False
+        """``kotoba import`` reads a graph back, so its escapes must be reversible."""
         self._keys: tuple[list[str], list[str]] = [], []
 
     def begin_rows(self, columns: Sequence[str]) -> str:
@@ -98,6 +101,7 @@ class CsvFormat(Format):
 
     def begin_graph(self, node_keys: list[str], relationship_keys: list[str]) -> str:
         self._keys = node_keys, relationship_keys
+        self._is_graph = True
         fixed = "_start", "_end", "_type"
         return self._line(["_id", "_labels", *node_keys, *fixed, *relationship_keys])
 
@@ -121,8 +125,8 @@ class CsvFormat(Format):
         if value is None:
             return '""' if self._quotes_all and not self._keeps_nulls else ""
         text = self._json(self._plain(value)) if kind_of(value) & _AS_JSON else text_of(value)
-        if type(value) not in (int, float) and is_formula(text):
-            text = f"'{text}"
+        if self._escapes and type(value) not in (int, float):
+            text = escaped(text) if self._is_graph or is_formula(text) else text
         is_plain = not (self._quotes_all or self._delimiter in text or _NEEDS_QUOTES.search(text))
         if is_plain and (text or not self._keeps_nulls):
             return text
