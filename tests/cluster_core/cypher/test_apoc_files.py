@@ -8,9 +8,11 @@ import json
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.config import ClusterConfig, ImportConfig
+from cluster_core.common.config import ClusterConfig, ImportConfig, LimitConfig
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.procedures.apoc import json_slices
 from cluster_core.cypher.procedures.apoc.json_stream import JsonSplitter
+from cluster_core.errors import TooLarge
 from cluster_core.files.errors import Unreadable, Unwritable
 from cluster_core.files.export_files import ExportFile
 from cluster_core.files.export_folder import ExportFolder
@@ -61,6 +63,18 @@ async def server(folder):
 async def test_json_is_loaded(server, folder, content, call, values):
     (folder / "a").write_bytes(content)
     assert await rows_of(server, f"CALL apoc.load.{call}") == [[value] for value in values]
+
+
+async def test_a_path_selects_from_a_document_that_is_larger_than_a_value(tmp_path, monkeypatch):
+    monkeypatch.setattr(json_slices, "_SLICE_BYTES", 500)
+    items = [{"n": n, "m": [n, "é"]} for n in range(1_500)] + [{"long": "x" * 900}]
+    (tmp_path / "a").write_text(json.dumps({"count": 1, "data": {"items": items}, "next": None}))
+    limits, files = LimitConfig(cypher_value_bytes_max=65_536), ImportConfig(folder=str(tmp_path))
+    async with single_node(ClusterConfig(partition_count=1, imports=files, limits=limits)) as node:
+        rows = await rows_of(node, "CALL apoc.load.json('a', '$.data.items[*]')")
+        assert rows == [[item] for item in items]
+        with pytest.raises(TooLarge, match=r"with a path.*JSON Lines.*cypher_value_bytes_max"):
+            await rows_of(node, "CALL apoc.load.json('a')")
 
 
 async def test_json_is_split_alike_wherever_its_chunks_end():

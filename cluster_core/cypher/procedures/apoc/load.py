@@ -10,12 +10,13 @@ from typing import Final
 from urllib.parse import quote
 
 from cluster_core.cypher.errors import CypherError, argument_error
-from cluster_core.cypher.functions.apoc.json_parser import parse_json
+from cluster_core.cypher.procedures.apoc.json_slices import SlicedParser
 from cluster_core.cypher.procedures.apoc.json_stream import JsonSplitter, Piece
 from cluster_core.cypher.procedures.arguments import flag_option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.sizes import bounded, weight
 from cluster_core.cypher.values import Datum, Kind
+from cluster_core.errors import TooLarge
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.locations import name_of
 
@@ -23,6 +24,7 @@ __all__ = ["TABLE"]
 
 _SCHEME: Final = re.compile(r"\s*[A-Za-z][\w+.-]*:")
 _STEPS_MAX: Final = 32
+_PAGE_VALUES: Final = 1_000
 _STEP: Final = re.compile(
     r"""(?P<deep>\.\.|\.?)
     (?: (?P<all>\*|\[\*\]) | \[(?P<index>-?\d{1,18})\]
@@ -73,9 +75,9 @@ async def _selected(call: Invocation, document: Datum, steps: list[re.Match[str]
     return found if not is_definite else found[0] if found else None
 
 
-def _parsed(call: Invocation, piece: Piece) -> Datum:
+async def _parsed(parser: SlicedParser, piece: Piece) -> Datum:
     try:
-        return parse_json(call.meter, piece.text)
+        return await parser.parse(piece.text)
     except CypherError as error:
         cause = error.detail.removeprefix("this string is ")
         raise Unreadable(f"in or after line {piece.line}: {cause}") from None
@@ -84,26 +86,37 @@ def _parsed(call: Invocation, piece: Piece) -> Datum:
 async def _values(call: Invocation, url: str, path: str) -> AsyncGenerator[list[Datum], None]:
     """Yield lists of values. An array that starts with an object stands for its items."""
     steps = _steps_of(path)
-    splitter = JsonSplitter(cuts_arrays=not steps)
+    splitter, parser = JsonSplitter(cuts_arrays=not steps), SlicedParser(call)
     async with aclosing(call.store.read_text(url)) as chunks:
         async for chunk in chunks:
             await call.spend(len(chunk) // 16)
             for piece in splitter.feed(chunk):
-                value = _parsed(call, piece)
-                call.keep(size := weight(value))
-                await call.spend(10 + size // 64)
-                value = await _selected(call, value, steps)
-                if piece.is_run:
-                    yield value[1:]
-                else:
-                    is_of_maps = type(value) is list and (not value or type(value[0]) is dict)
-                    yield value if is_of_maps else [value]
-                call.keep(-size)
-    yield _parsed(call, splitter.rest())
+                value = await _selected(call, await _parsed(parser, piece), steps)
+                is_of_maps = type(value) is list and (not value or type(value[0]) is dict)
+                values = value[1:] if piece.is_run else value if is_of_maps else [value]
+                for begin in range(0, len(values), _PAGE_VALUES):
+                    page = values[begin : begin + _PAGE_VALUES]
+                    for item in page:  # The document may exceed the limit of a value; a row not.
+                        await call.spend(weight(item) // 64)
+                    yield page
+                parser.release()
+    yield bounded(await _parsed(parser, splitter.rest()))
 
 
 def _as_map(value: Datum) -> Datum:
     return value if type(value) is dict else {"result": value} if type(value) is list else {}
+
+
+def _with_advice(error: TooLarge, url: str, *, has_path: bool) -> TooLarge:
+    """Replace the advice on statements by advice on files. Other limits keep their message."""
+    if (name := error.extra.get("name")) is None:
+        return error
+    select = "" if has_path else "select its array with a path such as '$.items[*]', "
+    detail = (
+        f"cannot load {name_of(url)}: a JSON document does not fit: {select}save the items as "
+        "JSON Lines, which are streamed, or use `kotoba import`"
+    )
+    return TooLarge.beyond(name, error.extra["limit"], detail)
 
 
 async def _load(as_maps: bool, call: Invocation, url: Datum, path: Datum, config: Datum) -> Pages:
@@ -113,6 +126,8 @@ async def _load(as_maps: bool, call: Invocation, url: Datum, path: Datum, config
         async with aclosing(_values(call, url, path or "")) as pages:
             async for values in pages:
                 yield [[_as_map(value) if as_maps else value] for value in values]
+    except TooLarge as error:
+        raise _with_advice(error, url, has_path=bool(path)) from None
     except Unreadable as error:
         if flag_option(config, "failOnError", True):
             message = f"cannot load {name_of(url)}: {error}"
