@@ -6,6 +6,7 @@ import csv
 import json
 import re
 from collections import Counter
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -51,10 +52,9 @@ _CYTOSCAPE_LIST: Final = re.compile(
     r'(\{\s*"elements"\s*:\s*)?\[\s*\{\s*("group"\s*:\s*"(nodes|edges)"\s*,\s*)?"data"\s*:\s*\{\s*'
     r'"(id|source)"'
 )
-_BROWSER_ELEMENT: Final = re.compile(
-    r'"\s*:[\s\[]*\{\s*"identity"\s*:\s*(-?\d+|"\d+"|\{[^{}]*\})\s*,\s*'
-    r'("elementId"\s*:\s*"[^"]*"\s*,\s*)?"(labels|start)"\s*:(?s:.{1,2000}?)"properties"'
-)
+_NESTED_OBJECT: Final = re.compile(r'"\s*:[\s\[]*(?=\{)')
+_NESTED_MAX: Final = 50
+_BROWSER_NODE: Final = re.compile(r'\{\s*"identity":\s*\d+,\s*"labels":[^\]]*\],\s*"properties"')
 _APOC_NODE: Final = re.compile(r'\{"type":"node","id":"[^"]+","(labels|properties)":')
 
 _UNSUPPORTED: Final = (
@@ -190,7 +190,16 @@ def is_apoc(head: bytes) -> bool:
 def is_browser(head: bytes) -> bool:
     """Test for an array of records, with a node or a relationship as the value of a column."""
     text = text_of(head)
-    return text.startswith("[") and _BROWSER_ELEMENT.search(text) is not None
+    for nested in islice(_NESTED_OBJECT.finditer(text), _NESTED_MAX) if text[:1] == "[" else ():
+        try:
+            keys = json.JSONDecoder().raw_decode(text, nested.end())[0].keys()
+        except (ValueError, RecursionError):  # It may be longer than the head.
+            if _BROWSER_NODE.match(text, nested.end()):
+                return True
+        else:
+            if keys >= {"identity", "properties"} and keys & {"labels", "start"}:
+                return True
+    return False
 
 
 def is_cytoscape_list(head: bytes) -> bool:

@@ -22,9 +22,11 @@ SEGMENT = {"start": ELY, "relationship": ROAD, "end": RYE}
         [{"count": 2, "roads": [ROAD], "towns": [ELY, RYE]}],
     ],
 )
-def test_each_element_of_the_records_is_read_once(tmp_path, records):
+@pytest.mark.parametrize("order", [list, reversed])
+def test_each_element_of_the_records_is_read_once(tmp_path, records, order):
+    records = json.loads(json.dumps(records), object_pairs_hook=lambda pairs: dict(order(pairs)))
     (path := tmp_path / "records.json").write_text(json.dumps(records), "utf-8-sig")
-    assert graph(path) == [
+    assert sorted(graph(path), key=lambda row: (len(row), row[0])) == [
         ("0", ["Town"], {"name": "Ely"}),
         ("1", [], {"n": 2**32 - 1}),
         ("0", "ROAD", "1", {"km": 9}),
