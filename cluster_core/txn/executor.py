@@ -9,7 +9,7 @@ batch shares log entries and network frames.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from enum import Enum, auto
 from typing import Final
 
@@ -39,11 +39,14 @@ from cluster_core.graph.evaluation.parts import (
     locks_of,
 )
 from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key
+from cluster_core.graph.model.work import record_work
 from cluster_core.graph.requests.operations import (
     CreateNode,
     DeleteNode,
     Operation,
     OperationResult,
+    UpdateEdge,
+    UpdateNode,
 )
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
@@ -68,6 +71,7 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["Executor"]
 
+_RECORD_WORK_PER_JOB: Final = 2
 JOBS_PER_TURN: Final = 500
 """Operations evaluated or begun between yields, at 20 to 100 µs each. A batch of 10,000 at once
 would delay heartbeats by most of a second. Smaller batches still share their entries and frames.
@@ -231,14 +235,13 @@ class Executor:
         waits: list[asyncio.Future[None]] = []
         unpaused = 0
         for group, members in by_group.items():
-            for at in range(0, len(members), JOBS_PER_TURN):
-                portion = members[at : at + JOBS_PER_TURN]
-                if unpaused + len(portion) > JOBS_PER_TURN:
+            for portion, work in self._portions(group, members):
+                if unpaused and unpaused + work > JOBS_PER_TURN:
                     await asyncio.sleep(0)
                     unpaused = 0
                 begun_here = self._begin_group(group, portion, deadline, durable_here)
                 waits.append(asyncio.ensure_future(begun_here))
-                unpaused += len(portion)
+                unpaused += work
         blocked = [job for job in jobs if job.blocked_by is not None]
         # Keep transactions with the same home adjacent, so that they share log entries.
         begun = [one for ones in by_group.values() for one in ones if one.transaction is not None]
@@ -246,6 +249,27 @@ class Executor:
             waits.append(asyncio.ensure_future(self._run_transactions(begun, deadline)))
         await asyncio.gather(*waits)
         return blocked + [job for job in begun if job.again]
+
+    def _portions(self, group: GroupId, jobs: list[_Job]) -> Iterator[tuple[list[_Job], int]]:
+        """Cut ``jobs`` into the portions of one turn, each with its work in plain jobs."""
+        begin = work = 0
+        for end, job in enumerate(jobs, 1):
+            work += 1
+            if isinstance(operation := job.item.operation, (UpdateNode, UpdateEdge)):
+                work += self._stored_work(group, operation.digest) // _RECORD_WORK_PER_JOB
+            if work >= JOBS_PER_TURN or end == len(jobs):
+                yield jobs[begin:end], work
+                begin, work = end, 0
+
+    def _stored_work(self, group: GroupId, digest: bytes) -> int:
+        """An update decodes and encodes the whole stored record, however little it changes."""
+        replica = self._router.replicas.get(group)
+        if replica is None or replica.evaluation is None:
+            return 0
+        try:
+            return record_work(replica.evaluation.record(keys.entity(group, digest)))
+        except KotobaError:
+            return 0  # evaluation reports it for this job alone
 
     def _begin_group(
         self,

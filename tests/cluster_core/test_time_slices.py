@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -15,11 +15,13 @@ from cluster_core.columns import view
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.writes.write_buffer import differences
 from cluster_core.graph.model import blocks, records
+from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.model.temporal import Date
 from cluster_core.graph.model.values import Value, encode_message, encode_within
 from cluster_core.graph.model.work import SLICE_WORK, record_slices
+from cluster_core.graph.requests.operations import UpdateNode
 from cluster_core.scan.plan import Count, FindNodes, OrderBy, Query
-from tests.cluster_core.single_node import single_node
+from tests.cluster_core.single_node import execute, single_node
 
 NODES = 20
 DAYS: Value = [Date(day) for day in range(250)]
@@ -83,6 +85,14 @@ async def test_a_query_converts_few_values_in_a_turn(query: Query, turns: list[i
     async with calendars() as cluster:
         assert len((await cluster.execute_query(query)).rows) == NODES
     assert 0 < max(turns) <= TURN_MAX
+
+
+async def test_a_batch_of_updates_converts_few_values_in_a_turn(turns: list[int]) -> None:
+    async with calendars() as cluster:
+        nodes = cast("list[Vertex]", (await cluster.execute_query(FindNodes())).rows)
+        updates = [UpdateNode(node.digest, {"seen": True}) for node in nodes]
+        assert len(await execute(cluster, updates)) == NODES
+    assert max(turns) <= TURN_MAX
 
 
 @pytest.mark.parametrize(
