@@ -10,6 +10,10 @@ therefore never asks for memory and is never refused. The rest is held in reserv
 
 Caches and large work leave a margin free, so that they cannot crowd out small work.
 
+Work that finds no memory *preempts* that of a database or user which holds over twice as much
+(``tenants.py``). That one is then also kept to two thirds for a while, so that neither its retries
+nor its work that cannot be aborted take the memory again.
+
 Reservations are estimates, and miss some things, such as the intents of transactions that other
 servers coordinate. Where the process can measure its memory, that limits large work as well.
 """
@@ -19,11 +23,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import weakref
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterable
 from contextlib import suppress
+from math import inf
 from typing import Final, Literal, NamedTuple, Protocol, get_args
 
 from cluster_core.common.metrics import MemoryMetrics
+from cluster_core.common.tenants import OWNER, Owner, Shortages, Tenant, dominant, fits_reserve
 from cluster_core.errors import Overloaded, TooLarge
 
 __all__ = [
@@ -33,6 +40,7 @@ __all__ = [
     "MemoryBudget",
     "Reservation",
     "Share",
+    "preempted",
 ]
 
 log = logging.getLogger("kotoba.memory")
@@ -44,6 +52,7 @@ _WorkShare = Literal[
     "bodies",
     "parameters",
     "queries",
+    "results",
     "statements",
     "transactions",
 ]
@@ -54,6 +63,10 @@ SMALL_BYTES: Final = 1 << 20
 """Work up to this size may use the margin."""
 PATIENCE_S: Final = 1.0
 """How long new work waits for memory."""
+RESTRAINT_S: Final = 10.0
+_FREEING_S: Final = 2.0
+"""The memory of preempted work may stay resident for this long."""
+_TRANSIENT: Final = frozenset(get_args(_WorkShare)) - {"search_indexes", "named_graphs"}
 _POLL_S: Final = 0.05
 _TRIM_INTERVAL_S: Final = 0.5
 _WARNING_INTERVAL_S: Final = 60.0
@@ -75,6 +88,12 @@ class Ceiling(NamedTuple):
     small_bytes: int = SMALL_BYTES
 
 
+class _Restraint(NamedTuple):
+    tenants: frozenset[Tenant] = frozenset()
+    bytes_max: int = 0
+    until: float = -inf
+
+
 class Process(Protocol):
     """The memory of the server's process, as the operating system sees it."""
 
@@ -87,12 +106,22 @@ class Process(Protocol):
 class Reservation:
     """The memory of one cache or piece of work. Dropping the reservation releases it."""
 
-    __slots__ = ("__weakref__", "_budget", "ceiling", "share", "shrink", "size_bytes", "task")
+    __slots__ = (
+        "__weakref__",
+        "_budget",
+        "ceiling",
+        "owner",
+        "share",
+        "shrink",
+        "size_bytes",
+        "task",
+    )
 
     def __init__(self, budget: MemoryBudget, share: Share, ceiling: Ceiling | None = None) -> None:
         self.size_bytes = 0
         self.share: Final = share
         self.ceiling: Final = ceiling
+        self.owner = OWNER.get() if share in _TRANSIENT else Owner(OWNER.get().tenant)
         self.shrink: Callable[[int], None] = lambda _size_bytes: None
         self.task: weakref.ref[asyncio.Task[object]] | None = None
         """The reservations of one task belong to one request, and must fit together."""
@@ -147,6 +176,11 @@ class MemoryBudget:
         self._next_trim = 0.0
         self._caches: weakref.WeakSet[Reservation] = weakref.WeakSet()
         self._large: weakref.WeakSet[Reservation] = weakref.WeakSet()
+        self._work: weakref.WeakKeyDictionary[Reservation, None] = weakref.WeakKeyDictionary()
+        """In order of creation, so that a seed determines which is preempted."""
+        self._restraint = _Restraint()
+        self._preempted_bytes, self._freed_at = 0, -inf
+        self.shortages: Final = Shortages()
         self._refusals: dict[Share, int] = dict.fromkeys(get_args(_WorkShare), 0)
         self._evicted_bytes: dict[Share, int] = dict.fromkeys(get_args(_CacheShare), 0)
         self._quiet_until: dict[Share, float] = {}
@@ -170,8 +204,12 @@ class MemoryBudget:
     ) -> Reservation:
         """Return a reservation for work. Raises like :meth:`Reservation.resize`."""
         reservation = Reservation(self, share, ceiling)
+        self._work[reservation] = None
         reservation.resize(size_bytes)
         return reservation
+
+    def holdings(self, share: Share) -> Counter[Tenant]:
+        return _holdings(work for work in self._work if work.share == share)
 
     def register(self, share: _CacheShare, shrink: Callable[[int], None]) -> Reservation:
         """Return the reservation of a cache, which records its size there.
@@ -199,13 +237,62 @@ class MemoryBudget:
         """Shrink caches until ``reservation`` can grow to ``size_bytes``, or refuse that."""
         share, ceiling = reservation.share, reservation.ceiling
         if ceiling is not None and size_bytes > ceiling.small_bytes:
-            peers = (other for other in self._others(reservation) if other.ceiling == ceiling)
-            if size_bytes + sum(peer.size_bytes for peer in peers) > ceiling.bytes_max:
-                detail = f"The {share} on this server use all their memory ({ceiling.name})"
-                self._refuse(share, detail)
-                raise Overloaded(f"{detail}. Try again", limit=ceiling.bytes_max, name=ceiling.name)
-        if not self._find_room(reservation, size_bytes):
+            self._require_below(ceiling, reservation, size_bytes)
+        if self._is_restrained(reservation, size_bytes):
             raise self.refusal(share)
+        while not self._find_room(reservation, size_bytes):
+            if not self._preempt_for(reservation, size_bytes):
+                raise self.refusal(share)
+
+    def _require_below(self, ceiling: Ceiling, reservation: Reservation, size_bytes: int) -> None:
+        share, name, limit = reservation.share, ceiling.name, ceiling.bytes_max
+        peers = [other for other in self._others(reservation) if other.ceiling == ceiling]
+        if size_bytes + sum(peer.size_bytes for peer in peers) <= limit:
+            return
+        self.shortages.note(name, f"memory for {share}", holdings := _holdings(peers))
+        if not fits_reserve(holdings, reservation.owner.tenant, size_bytes, limit):
+            detail = f"The {share} on this server use all their memory ({name})"
+            self._refuse(share, detail)
+            raise Overloaded(f"{detail}. Try again", limit=limit, name=name)
+
+    def _transient_work(self) -> list[Reservation]:
+        return [work for work in self._work if work.size_bytes and work.share in _TRANSIENT]
+
+    def _is_restrained(self, reservation: Reservation, size_bytes: int) -> bool:
+        tenants, bytes_max, until = self._restraint
+        if reservation.owner.tenant not in tenants or size_bytes <= SMALL_BYTES:
+            return False
+        if reservation.share not in _TRANSIENT or asyncio.get_running_loop().time() > until:
+            return False
+        holdings = _holdings(work for work in self._transient_work() if work is not reservation)
+        return size_bytes + sum(holdings[tenant] for tenant in tenants) > bytes_max
+
+    def _preempt_for(self, reservation: Reservation, size_bytes: int) -> bool:
+        """Abort the largest work of a dominant database or user. Return False if there is none."""
+        everything, now = self._transient_work(), asyncio.get_running_loop().time()
+        self.shortages.note(SETTING, "memory", holdings := _holdings(everything))
+        rivals = dominant(holdings, reservation.owner.tenant, size_bytes - reservation.size_bytes)
+        if not rivals or reservation.share == "search_indexes":  # their builds wait instead
+            return False
+        self._restraint = _Restraint(rivals, holdings.total() * 2 // 3, now + RESTRAINT_S)
+        sizes = Counter[Owner]()
+        for work in everything:
+            sizes[work.owner] += work.size_bytes
+        for owner, freed_bytes in sizes.most_common():
+            if owner.tenant in rivals and owner.preempt is not None and owner.preempt():
+                for work in everything:
+                    if work.owner == owner:
+                        work.release()
+                self._preempted_bytes = self._freeing_bytes() + freed_bytes
+                self._freed_at = now + _FREEING_S
+                return True
+        return False
+
+    def _freeing_bytes(self) -> int:
+        """Return the memory of preempted work that may still be resident."""
+        if self._preempted_bytes and asyncio.get_running_loop().time() > self._freed_at:
+            self._preempted_bytes = 0
+        return self._preempted_bytes
 
     def refusal(self, share: Share) -> Overloaded:
         """Count and return the error for work that finds no memory."""
@@ -253,7 +340,7 @@ class MemoryBudget:
             if now >= self._next_trim or more_bytes > self._slack_bytes // 8:
                 self.process.trim()
                 self._next_trim, resident = now + _TRIM_INTERVAL_S, self.process.resident_bytes()
-        return resident + more_bytes - limit
+        return resident - min(self._freeing_bytes(), self._slack_bytes // 2) + more_bytes - limit
 
     def _others(self, reservation: Reservation) -> list[Reservation]:
         """Return all other large work."""
@@ -297,6 +384,19 @@ class MemoryBudget:
         largest = sorted(self.used_bytes.items(), key=lambda item: -item[1])
         shown = (f"{_words(share)} {size >> 20:,} MiB" for share, size in largest if size >> 20)
         return ", ".join(shown)
+
+
+def preempted() -> Overloaded:
+    """Return the error of work that was aborted for the sake of another tenant."""
+    detail = f"Another user or database needed the memory that this request held ({SETTING})"
+    return Overloaded(f"{detail}. Try again", name=SETTING)
+
+
+def _holdings(reservations: Iterable[Reservation]) -> Counter[Tenant]:
+    holdings = Counter[Tenant]()
+    for reservation in reservations:
+        holdings[reservation.owner.tenant] += reservation.size_bytes
+    return holdings
 
 
 def _small_bytes(reservation: Reservation) -> int:

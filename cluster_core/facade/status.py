@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 from cluster_core.common.metrics import DatabaseMetrics, ServerMetrics
 from cluster_core.common.status import (
@@ -51,7 +52,8 @@ class StatusApi(FacadeBase):
         def is_shown(name: str) -> bool:
             return (selected is None or name == selected.name) and self._viewer.sees(name)
 
-        return issues_in(await self.lifecycle.examine(is_shown))
+        facts = await self.lifecycle.examine(is_shown)
+        return issues_in(replace(facts, shows_users=self._viewer.is_admin))
 
     def cautions(self) -> list[str]:
         """Return warnings that an operator should see even while the cluster is healthy."""

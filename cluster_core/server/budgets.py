@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cluster_core.columns.pool import CachePool
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import MemoryBudget
-from cluster_core.coordinator.in_flight import InFlight
+from cluster_core.common.tenants import Slots
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.search.workers import Workers
@@ -21,8 +21,21 @@ __all__ = ["Budgets"]
 
 class Budgets:
     def __init__(self, limits: LimitConfig, memory: MemoryBudget, *, has_threads: bool) -> None:
-        self.in_flight: Final = InFlight()
-        self.admission: Final = Admission(limits)
+        self.queries: Final = Slots(
+            "inflight_reads_max",
+            limits.inflight_reads_max,
+            "queries",
+            "in flight",
+            memory.shortages,
+        )
+        self.writes: Final = Slots(
+            "inflight_requests_max",
+            limits.inflight_requests_max,
+            "writes",
+            "in flight",
+            memory.shortages,
+        )
+        self.admission: Final = Admission(limits, memory.shortages)
         self.governor: Final = ResourceGovernor(memory)
         self.column_caches: Final = CachePool()
         self.search_memories: Final[list[SearchMemory]] = []

@@ -29,6 +29,7 @@ from cluster_core.common.ports import (
     Random,
 )
 from cluster_core.common.supervision import Supervisor, Work
+from cluster_core.common.tenants import Owner, Tenant, owned_by
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed
@@ -166,6 +167,7 @@ class Database:
             server.memory,
             limits,
             server.random,
+            name,
         )
 
     def _wire_transactions(self) -> tuple[TwoPhaseCommit, Delivery]:
@@ -266,7 +268,7 @@ class Database:
             mode=self.mode,
             catch_up=self._server.database_catalog.catch_up,
             gather_of=self._query_gather,
-            in_flight=self._server.budgets.in_flight,
+            in_flight=self._server.budgets.queries,
         )
 
     def _query_gather(
@@ -299,7 +301,7 @@ class Database:
                 delivery,
                 self.queries.locate_edges,
             ),
-            self._server.budgets.in_flight,
+            self._server.budgets.writes,
         )
         self.clearing = BulkDelete(self.queries, self.writes)
 
@@ -390,7 +392,8 @@ class Database:
         return Statements(context, self._server.budgets.admission)
 
     async def _serve_fragment(self, caller: NodeId, body: bytes) -> bytes:
-        return await self.statements.serve_fragment(caller, body)
+        with owned_by(Owner(Tenant(self.name))):
+            return await self.statements.serve_fragment(caller, body)
 
     def _deployment(self) -> Deployment:
         from cluster_core.coordinator.administration.context import Catalog
@@ -449,6 +452,7 @@ class Database:
         from cluster_core.coordinator.derived.search.sharded import serve
 
         memory = self._server.budgets.governor.reserve(self.config.limits)
+        memory.owner = Owner(Tenant(self.name))
         return await serve(self.searches, memory, request)
 
     def _history_epoch(self) -> int:

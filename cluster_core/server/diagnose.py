@@ -208,6 +208,7 @@ class Diagnostics:
             damage=damage if damage is not None and damage.state != "repairing" else None,
             is_column_cache_too_small=node.column_metrics.is_too_large,
             search_indexes_too_large=node.search_metrics.too_large,
+            shortages=node.memory.shortages.recent(),
         )
 
 

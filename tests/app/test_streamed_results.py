@@ -79,7 +79,7 @@ async def wire(cluster):
 
 
 def running(cluster):
-    return cluster.node.default.statements._admission._running
+    return cluster.node.default.statements._admission.statements.used
 
 
 async def until_stopped(cluster):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
+from cluster_core.common.tenants import OWNER, Owner, Tenant
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
@@ -255,9 +256,10 @@ class BoltHandler:
         except PasswordUnchecked:
             await self._check_password()
             self._admit()
-        return (
-            {"credentials_expired": True} if identity_of(self._scope).must_change_password else {}
-        )
+        principal = identity_of(self._scope)
+        # A message is decoded before it names its database, and so counts for the previous one.
+        OWNER.set(Owner(Tenant(database_name(None, principal), principal.name)))
+        return {"credentials_expired": True} if principal.must_change_password else {}
 
     def _is_key(self, secret: str) -> bool:
         """A bearer token is quicker to check again for each message."""
@@ -499,6 +501,7 @@ class BoltHandler:
         name = self._session_database = database_name(options.db, principal)
         if options.db and name != DATABASE:
             await has_graph(self._database, principal, name, is_required=True)
+        OWNER.set(Owner(Tenant(name, principal.name)))
         _refuse_impersonation(options)
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)

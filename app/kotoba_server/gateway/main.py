@@ -24,11 +24,12 @@ from starlette.routing import Match, Mount
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.common.release import VERSION
+from cluster_core.common.tenants import OWNER, Owner, Tenant
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.tracing import is_traced
 from cluster_core.errors import KotobaError, NotFound
 from kotoba_server.audit import AuditLog
-from kotoba_server.gateway.access import OPEN, ROLES, Access
+from kotoba_server.gateway.access import OPEN, ROLES, Access, database_of, identity_of
 from kotoba_server.gateway.access.authentication import PasswordUnchecked
 from kotoba_server.gateway.access.origin_checks import MemberCors, OriginChecks, has_origin
 from kotoba_server.gateway.access.proxies import ReverseProxy, public_prefix
@@ -334,6 +335,7 @@ class Gateway:
     async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
         send = self.access.audit.audited(scope, send)
         serve = self._serve_named if "served" in scope else self._serve
+        OWNER.set(Owner(Tenant(database_of(scope), identity_of(scope).name)))
         try:
             if "request_id" in scope:
                 await with_id(serve, scope, receive, send)

@@ -24,6 +24,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.memory import SETTING, MemoryBudget
 from cluster_core.common.named_graphs import Edit, GraphEntry, Part
 from cluster_core.common.ports import Random
+from cluster_core.common.tenants import OWNER, Owner, Tenant, fits_reserve, owned_by
 from cluster_core.common.types import NodeId
 from cluster_core.common.versions import NAMED_GRAPHS, require_version
 from cluster_core.errors import KotobaError, NotFound, TooLarge, Unavailable
@@ -88,7 +89,9 @@ class NamedGraphs:
         memory: MemoryBudget,
         limits: LimitConfig,
         random: Random,
+        database: str,
     ) -> None:
+        self._database = database
         self._meta = meta
         self._router = router
         self._members = members
@@ -222,7 +225,11 @@ class NamedGraphs:
         limit, total = STATEMENTS_OF_MEMORY * value, self._memory.total_bytes
         if total is not None and total // BUDGET_SHARE < limit:
             name, value, limit = SETTING, total, total // BUDGET_SHARE
-        if (used := self._memory.used_bytes["named_graphs"]) + size_bytes > limit:
+        if (used := self._memory.used_bytes["named_graphs"]) + size_bytes <= limit:
+            return
+        holdings = self._memory.holdings("named_graphs")
+        self._memory.shortages.note(name, "memory for named graphs", holdings)
+        if not fits_reserve(holdings, OWNER.get().tenant, size_bytes, limit):
             detail = (
                 f"the named graphs on this server may take {limit:,} bytes, and have {used:,}, so "
                 f"{size_bytes:,} more do not fit: drop one with gds.graph.drop()"
@@ -236,7 +243,9 @@ class NamedGraphs:
                 found = {name: self._parts[name] for name in entry.parts if name in self._parts}
                 missing = [name for name in entry.parts if name not in found]
                 holdings = await self._holdings() if missing else {}
-                for part in await self.allocate([entry.parts[name] for name in missing], missing):
+                with owned_by(Owner(Tenant(self._database, entry.username))):
+                    parts = await self.allocate([entry.parts[name] for name in missing], missing)
+                for part in parts:
                     holders = [peer for peer, held in holdings.items() if part.id in held]
                     await self._fetch(part, holders, entry)
                     self._hold(found.setdefault(part.id, part), self._revision)

@@ -16,8 +16,8 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
+from cluster_core.common.tenants import OWNER, Slots
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
-from cluster_core.coordinator.in_flight import InFlight
 from cluster_core.coordinator.read.follower_reads import FollowerReads, Freshness
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.read.read_points import Reads
@@ -29,7 +29,6 @@ from cluster_core.errors import (
     NoLeader,
     NotFound,
     OutcomeUnknown,
-    Overloaded,
     Unavailable,
 )
 from cluster_core.graph.model.entities import Edge
@@ -67,7 +66,7 @@ class Queries:
         mode: Callable[[], Mode],
         catch_up: Callable[[float], Awaitable[None]],
         gather_of: GatherFactory,
-        in_flight: InFlight,
+        in_flight: Slots,
     ) -> None:
         self._reads = reads
         self._follower_reads = follower_reads
@@ -109,15 +108,11 @@ class Queries:
             found = await self._get_vertex(query.cids[0], freshness, deadline)
             if found is not None:
                 return found
-        bound = self._limits.inflight_reads_max
-        if self._in_flight.queries >= bound:
-            detail = f"{bound} queries are in flight on this server (inflight_reads_max)"
-            raise Overloaded(detail, limit=bound, name="inflight_reads_max")
-        self._in_flight.queries += 1
+        self._in_flight.acquire(tenant := OWNER.get().tenant)
         try:
             return await self._run(query, freshness, as_of, deadline, sought)
         finally:
-            self._in_flight.queries -= 1
+            self._in_flight.release(tenant)
 
     def promptly(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
         """Try the point-read fast path (``point_reads.py``)."""

@@ -17,9 +17,9 @@ import msgspec
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Random
+from cluster_core.common.tenants import OWNER, Slots, Tenant
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, group_of, name_of
-from cluster_core.coordinator.in_flight import InFlight
 from cluster_core.coordinator.write.assembly import Assembler, created_once, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import (
     OBSTACLES,
@@ -138,7 +138,7 @@ class Writes:
         address_of: Callable[[NodeId], str],
         merges: Merges,
         format1: Format1Requests,
-        in_flight: InFlight,
+        in_flight: Slots,
     ) -> None:
         self.merges = merges
         self._format1 = format1
@@ -173,7 +173,7 @@ class Writes:
         """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
         check_points(operation, self._router.cluster_version())
-        self._enter(1)
+        tenant = self._enter(1)
         try:
             item: Item | None
             if idempotency_key is not None and self._format1.may_exist:
@@ -196,7 +196,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._in_flight.operations -= 1
+            self._in_flight.release(tenant, 1)
         self.processed += 1
         return result
 
@@ -221,11 +221,11 @@ class Writes:
                 error.extra.pop("index", None)  # meaningless for a single operation
                 raise
             return done.results[0]
-        self._enter(1)
+        tenant = self._enter(1)
         try:
             (outcome,) = await self.merges.each([asked], eventual, deadline)
         finally:
-            self._in_flight.operations -= 1
+            self._in_flight.release(tenant, 1)
         self._count(outcome)
         if isinstance(outcome, KotobaError):
             raise outcome
@@ -246,7 +246,7 @@ class Writes:
         """
         check_batch(operations, self._limits)
         cost = min(len(operations), BATCH_COST_MAX)
-        self._enter(cost)
+        tenant = self._enter(cost)
         try:
             origin = _Origin(principal)
             if idempotency_key is not None:
@@ -269,7 +269,7 @@ class Writes:
                 done = set(wave)
                 todo = [position for position in todo if position not in done]
         finally:
-            self._in_flight.operations -= cost
+            self._in_flight.release(tenant, cost)
         finished = [
             one or InternalError("an operation ended without an outcome") for one in outcomes
         ]
@@ -319,14 +319,14 @@ class Writes:
         Raises the error of the first failed operation, with its ``index``.
         """
         check_points(operations, self._router.cluster_version())
-        self._enter(len(operations))
+        tenant = self._enter(len(operations))
         try:
             result = await self._transact(operations, idempotency_key, principal, deadline)
         except KotobaError as error:
             self.failures[error.code] += 1
             raise
         finally:
-            self._in_flight.operations -= len(operations)
+            self._in_flight.release(tenant, len(operations))
         self.processed += len(operations)
         return result
 
@@ -335,7 +335,7 @@ class Writes:
         others.
         """
         count = min(item.operation_count(), self._limits.transaction_operations_max)
-        self._enter(count)
+        tenant = self._enter(count)
         try:
             result = await self._delivery.transaction(
                 item, deadline, self._limits.timeout_ms / 1000
@@ -346,7 +346,7 @@ class Writes:
             self.failures[error.code] += 1
             raise
         finally:
-            self._in_flight.operations -= count
+            self._in_flight.release(tenant, count)
         self.processed += item.operation_count()
         return result
 
@@ -456,14 +456,13 @@ class Writes:
 
     # Shared steps.
 
-    def _enter(self, count: int) -> None:
-        bound = max(self._limits.inflight_requests_max, count)
-        if self._in_flight.operations + count > bound and self._in_flight.operations:
+    def _enter(self, count: int) -> Tenant:
+        try:
+            self._in_flight.acquire(tenant := OWNER.get().tenant, count)
+        except Overloaded:
             self.failures[Overloaded.code] += 1
-            name, limit = "inflight_requests_max", self._limits.inflight_requests_max
-            detail = f"{limit} writes are in flight on this server ({name})"
-            raise Overloaded(detail, limit=limit, name=name)
-        self._in_flight.operations += count
+            raise
+        return tenant
 
     def _count(self, outcome: Outcome) -> None:
         if isinstance(outcome, KotobaError):

@@ -19,6 +19,7 @@ from cluster_core.common.status import (
     RestoreStatus,
     TaskStatus,
 )
+from cluster_core.common.tenants import Shortage
 from cluster_core.common.types import NodeId, NodeName
 
 __all__ = [
@@ -59,6 +60,7 @@ Code = Literal[
     "disk_slow",
     "column_cache_too_small",
     "search_index_too_large",
+    "limit_reached",
     "removal_waits",
     "rebalancing_paused",
     "index_conflicted",
@@ -141,6 +143,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     damage: DamageStatus | None = None
     is_column_cache_too_small: bool = False
     search_indexes_too_large: int = 0
+    shortages: list[Shortage] = []
 
 
 class PartitionFacts(NamedTuple):
@@ -200,6 +203,7 @@ class Facts:
     restore: RestoreStatus | None = None
     follow: FollowStatus | None = None
     history_retention_s: float = 86_400
+    shows_users: bool = True
     databases: Mapping[str, DatabaseFacts] | None = None
     """In a cluster with several databases, those to report on, in place of the same fields here."""
 

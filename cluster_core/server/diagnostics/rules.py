@@ -18,6 +18,7 @@ from cluster_core.server.diagnostics import (
     members,
     replicas,
     standby,
+    tenants,
 )
 from cluster_core.server.diagnostics.facts import Facts, Issue, Severity
 from cluster_core.server.diagnostics.wording import listed
@@ -48,6 +49,7 @@ _RULES: Final[tuple[_Rule, ...]] = (
     hardware.disk_slow,
     caches.column_cache_too_small,
     caches.search_index_too_large,
+    tenants.limit_reached,
     replicas.index_conflicted,
     backups.restore,
     standby.standby_state,

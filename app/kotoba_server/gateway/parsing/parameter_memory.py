@@ -80,6 +80,7 @@ class Claim:
         self._size = 0
         if self._reservation is not None:
             self._reservation.release()
+            self._reservation = None  # the next request may have another owner
 
 
 class TextSize:

@@ -4,7 +4,9 @@ A search cannot do without its index, so a current index keeps its memory, and g
 of caches. The indexes of old snapshots are a cache.
 
 All databases share one limit. At that limit, the indexes of idle databases are evicted, and are
-loaded or built again when they are next searched.
+loaded or built again when they are next searched. Eviction is a loan: a database takes its memory
+back from those that came later, even if they are busy. Small indexes that find no room at all use
+the reserve beyond the limit (``common/tenants.py``).
 """
 
 from __future__ import annotations
@@ -25,6 +27,8 @@ BUILD_PATIENCE_S: Final = 30.0
 
 EVICTABLE_AFTER_S: Final = 10.0
 """Indexes that were used more recently are not evicted, so two busy databases do not thrash."""
+_CLAIM_FACTOR: Final = 2
+"""An evicted index may have grown since, and takes more memory while it is loaded."""
 
 
 class SearchMemory:
@@ -44,6 +48,11 @@ class SearchMemory:
     ) -> None:
         self.used_at = -inf
         """When a client last used one of the indexes."""
+        self._since = inf
+        """When it first had an index in memory."""
+        self._claim_bytes = 0
+        """The size up to which it may take memory back."""
+        self._in_reserve = False
         self._evict = evict
         self._peers = peers
         peers.append(self)
@@ -58,15 +67,30 @@ class SearchMemory:
         """The indexes of old snapshots only get the memory that the current ones leave."""
         limit, wanted = self.limit_bytes, self._used_bytes(for_historic) + more_bytes
         while wanted + self._bytes_of_peers(for_historic) > limit:
-            if for_historic or wanted > limit or not (idle := self.evictable()):
+            if for_historic or wanted > limit:
                 return False
+            if not (idle := self.evictable(wanted)):
+                return self._use_reserve(wanted)
             oldest = min(idle, key=attrgetter("used_at"))
             before = oldest._current.size_bytes
             oldest._evict()
             oldest._measure()
             if oldest._current.size_bytes >= before:  # it is being built
-                return False
+                return self._use_reserve(wanted)
+            oldest._claim_bytes = _CLAIM_FACTOR * before
+        self._in_reserve = False
         return True
+
+    def _use_reserve(self, wanted_bytes: int) -> bool:
+        """Return True if the indexes fit the reserve. They then count against no other database."""
+        others = (peer for peer in self._peers if peer is not self and peer._in_reserve)
+        free = self.limit_bytes // 2 - sum(peer._current.size_bytes for peer in others)
+        fits = wanted_bytes <= (free if self._in_reserve else free - wanted_bytes)
+        fits &= wanted_bytes <= self.limit_bytes // 4
+        self._in_reserve |= fits
+        if not fits and wanted_bytes > self._claim_bytes:
+            self._claim_bytes = 0  # or each search would evict the others in vain
+        return fits
 
     @property
     def limit_bytes(self) -> int:
@@ -85,12 +109,20 @@ class SearchMemory:
     def _bytes_of_peers(self, with_historic: bool) -> int:
         used = self._budget.used_bytes
         historic = used["search_history"] - self._historic.size_bytes
-        return used["search_indexes"] - self._current.size_bytes + with_historic * historic
+        exempt = (peer for peer in self._peers if peer._in_reserve and peer is not self)
+        current = used["search_indexes"] - sum(peer._current.size_bytes for peer in (self, *exempt))
+        return current + with_historic * historic
 
-    def evictable(self) -> list[SearchMemory]:
+    def evictable(self, wanted_bytes: int = 1) -> list[SearchMemory]:
         """Return the databases with indexes in memory that would give way to this one."""
         before = min(self.used_at, asyncio.get_running_loop().time() - EVICTABLE_AFTER_S)
-        return [peer for peer in self._peers if peer.used_at < before and peer._current.size_bytes]
+        since = self._since if wanted_bytes <= self._claim_bytes else inf
+        holders = (peer for peer in self._peers if peer._current.size_bytes)
+        return [
+            peer
+            for peer in holders
+            if peer.used_at < before or (peer._since > since and not peer._in_reserve)
+        ]
 
     def close(self) -> None:
         if self in self._peers:
@@ -118,6 +150,8 @@ class SearchMemory:
 
     def _measure(self) -> None:
         self._current.record(self._used_bytes(False))
+        if self._current.size_bytes:
+            self._since = min(self._since, asyncio.get_running_loop().time())
         self._historic.record(self._used_bytes(True) - self._current.size_bytes)
 
     def _shrink(self, _size_bytes: int) -> None:

@@ -1,11 +1,20 @@
-"""Admission control for Cypher statements and open transactions on one server."""
+"""Admission control for Cypher statements and open transactions on one server.
+
+An administrator's commands have slots of their own, so that whoever holds all the others can still
+be listed, terminated and suspended.
+"""
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Final
 
+from cluster_core.common.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.config import LimitConfig
-from cluster_core.errors import Overloaded
+from cluster_core.common.tenants import OWNER, Shortages, Slots
+from cluster_core.coordinator.statements.activity.registry import Activity
 
 __all__ = ["Admission"]
 
@@ -13,38 +22,26 @@ __all__ = ["Admission"]
 class Admission:
     """Counts running statements and open transactions, and raises Overloaded at their limits."""
 
-    def __init__(self, limits: LimitConfig) -> None:
-        self._limits = limits
-        self._running = 0
-        self._open = 0
+    def __init__(self, limits: LimitConfig, shortages: Shortages) -> None:
+        running = partial(Slots, "inflight_reads_max", limits.inflight_reads_max)
+        opened = partial(Slots, "open_transactions_max", limits.open_transactions_max)
+        self.statements: Final = running("statements", "in flight", shortages)
+        self.transactions: Final = opened("transactions", "open", shortages)
+        self._commands = running("administration commands", "in flight", shortages)
+        self._system_transactions = opened("administration transactions", "open", shortages)
 
-    def statement(self) -> AbstractContextManager[None]:
-        """Hold the slot of a statement for the duration of a block."""
-        return self
+    @contextmanager
+    def statement(self, activity: Activity) -> Iterator[None]:
+        """Hold a slot during a block, and make ``activity`` the owner of what that reserves."""
+        slots = self._commands if activity.is_administration else self.statements
+        slots.acquire(activity.tenant)
+        token = OWNER.set(activity.owner())
+        try:
+            yield
+        finally:
+            OWNER.reset(token)
+            slots.release(activity.tenant)
 
-    def __enter__(self) -> None:
-        if self._running >= self._limits.inflight_reads_max:
-            raise self._overloaded("inflight_reads_max", "statements are in flight")
-        self._running += 1
-
-    def __exit__(self, *_: object) -> None:
-        self._running -= 1
-
-    def suspend(self) -> None:
-        """Keep the slot of a running statement beyond its block, until :meth:`end_suspended`."""
-        self._running += 1
-
-    def end_suspended(self) -> None:
-        self._running -= 1
-
-    def open(self) -> None:
-        if self._open >= self._limits.open_transactions_max:
-            raise self._overloaded("open_transactions_max", "transactions are open")
-        self._open += 1
-
-    def close(self) -> None:
-        self._open -= 1
-
-    def _overloaded(self, name: str, what: str) -> Overloaded:
-        bound = getattr(self._limits, name)
-        return Overloaded(f"{bound} {what} on this server ({name})", limit=bound, name=name)
+    def transaction_slots(self, client: ClientInfo, database: str) -> Slots:
+        is_administration = client.is_admin and database == SYSTEM_DATABASE
+        return self._system_transactions if is_administration else self.transactions

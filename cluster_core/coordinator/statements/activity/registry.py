@@ -27,10 +27,12 @@ from cluster_core.common.activity import (
 )
 from cluster_core.common.cancellation import Timeout, Timers
 from cluster_core.common.hlc import first_of_ms, rfc3339
+from cluster_core.common.memory import preempted
 from cluster_core.common.named_graphs import Addition
 from cluster_core.common.ports import Clock
 from cluster_core.common.principals import Privilege
 from cluster_core.common.redaction import REDACTED, password_offset, redacted
+from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.common.types import NodeId
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Terminated
@@ -47,6 +49,7 @@ STATEMENT_CHARACTERS_MAX: Final = 4_000
 VALUE_CHARACTERS_MAX: Final = 100
 VALUES_MAX: Final = 20
 """Reported entries of the parameters, and of the metadata."""
+_PREEMPTED: Final = "because another user or database needed its memory"
 _URL: Final = re.compile(r"""(?<=')\w{1,10}://(?:[^'\\]|\\.)*|(?<=")\w{1,10}://(?:[^"\\]|\\.)*""")
 
 
@@ -131,6 +134,7 @@ class Activity:
     ) -> None:
         self.client: Final = client
         self.database: Final = database
+        self.tenant: Final = Tenant(database, client.username)
         self.number: Final = next(registry.numbers)
         self._registry = registry
         self._outer = outer
@@ -144,6 +148,16 @@ class Activity:
     @property
     def id(self) -> str:
         return f"{self.database}-transaction-{self.number}"
+
+    @property
+    def is_administration(self) -> bool:
+        """True if an administrator's statement that uses no graph is running."""
+        if self._statement is None or not self.client.is_admin:
+            return False
+        return not self._statement.program.requirements.uses_graph
+
+    def owner(self) -> Owner:
+        return Owner(self.tenant, self._preempt)
 
     def track(self, attempt: Callable[[], tuple[int, int]], is_stalled: Callable[[], bool]) -> None:
         """Track a new attempt. ``attempt`` counts its scanned and its changed elements, and
@@ -210,7 +224,15 @@ class Activity:
                 self.on_terminate()
         return "committing" if self.is_committing else "terminated"
 
-    def error(self) -> Terminated:
+    def _preempt(self) -> bool:
+        is_running = self.reason is None and self.number in self._registry.running
+        if not is_running or self.is_committing or self.builds_constraint:
+            return False
+        return self.terminate(_PREEMPTED) == "terminated"
+
+    def error(self) -> KotobaError:
+        if self.reason is _PREEMPTED and self._outer is None:
+            return preempted()
         return Terminated(f"the transaction was terminated {self.reason}")
 
     def require_alive(self) -> None:

@@ -134,7 +134,7 @@ class Statements:
         activity = self._register(statement, client or ClientInfo(principal))
         attempts = RetryLoop(self._context, deadline, activity)
         try:
-            with self._admission.statement():
+            with self._admission.statement(activity):
                 if access != "write":
                     result = await self._read(statement, freshness, as_of, attempts, stream=stream)
                 elif idempotency_key is None:

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.supervision import spawn
+from cluster_core.common.tenants import owned_by
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import execute, result_of
@@ -84,7 +85,7 @@ class SuspendedStatement:
         self._ended: KotobaError | None = None
         """The error that later calls of :meth:`next` raise."""
         self._wait_left_s: float = CLIENT_WAIT_S_MAX
-        admission.suspend()
+        admission.statements.record(self._activity.tenant)
         self._suspend(store.snapshot_reader.deadline)
 
     async def next(self) -> CypherResult:
@@ -141,7 +142,11 @@ class SuspendedStatement:
 
     async def _next_table(self) -> Table:
         try:
-            with self._store.without_keeping(), limiting_values(self._context.limits):
+            with (
+                self._store.without_keeping(),
+                limiting_values(self._context.limits),
+                owned_by(self._activity.owner()),
+            ):
                 return await anext(self._tables)
         except CypherError as error:
             raise error.locate(self._statement.text) from None
@@ -156,7 +161,7 @@ class SuspendedStatement:
             return
         self._ended = error or InvalidRequest("this result is closed")
         self._timer.cancel()
-        self._admission.end_suspended()
+        self._admission.statements.release(self._activity.tenant)
         self._activity.end_statement(self._statement, failure or error, self._elapsed_ms)
         self._closing = spawn(self._close_operators())
         if self.on_end is not None:

@@ -26,6 +26,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.deadlines import in_ms
+from cluster_core.common.tenants import Tenant
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.read.follower_reads import Freshness
@@ -58,7 +59,6 @@ from cluster_core.errors import (
     KotobaError,
     NameTaken,
     Outdated,
-    RequestError,
     Terminated,
     TooLarge,
 )
@@ -95,7 +95,8 @@ class OpenTransaction:
         has the default one. Up to ``CLIENT_WAIT_S_MAX`` in which a streamed result is open do not
         count against the transaction's timeout.
         """
-        admission.open()
+        self._slots = admission.transaction_slots(client, context.database)
+        self._slots.acquire(Tenant(context.database, client.username))
         self._context = context
         self._admission = admission
         self._notifier = notifier
@@ -192,7 +193,7 @@ class OpenTransaction:
         store.is_repeatable = True
         self._activity.begin_statement(statement)
         try:
-            with self._admission.statement():
+            with self._admission.statement(self._activity):
                 async with self._activity.in_time(store.snapshot_reader.deadline):
                     if self._speculated is not None:
                         store = await self._refresh(store, self._speculated)
@@ -311,7 +312,7 @@ class OpenTransaction:
         self._timers.clear(self._expire)
         self._activity.begin_statement(statement)
         try:
-            with self._admission.statement():
+            with self._admission.statement(self._activity):
                 result = await Batches(self._context, self._step_ms, self._activity).run(statement)
         except BaseException as error:
             self._activity.end_statement(statement, error)
@@ -360,7 +361,7 @@ class OpenTransaction:
             self._locks.committed()
             return timestamp
 
-        with self._admission.statement():
+        with self._admission.statement(self._activity):
             try:
                 with store.account:
                     return await end(store, None, await commit_item(self._context, store))
@@ -391,7 +392,7 @@ class OpenTransaction:
     def _close(self) -> None:
         self._store = self._history = None
         self._timers.clear(self._expire)
-        self._admission.close()
+        self._slots.release(self._activity.tenant)
         for one in self._suspended.copy():
             one.close(self._end_error())
 
@@ -407,7 +408,7 @@ class OpenTransaction:
             raise self._end_error()
         return self._store
 
-    def _end_error(self) -> RequestError:
+    def _end_error(self) -> KotobaError:
         if self._activity.reason is not None:
             return self._activity.error()
         if self._has_expired:

@@ -53,7 +53,10 @@ async def rows_of(first):
 async def require_all_released(cluster):
     await asyncio.sleep(0.01)
     statements = cluster.node.default.statements
-    assert (statements._admission._running, statements._admission._open) == (0, 0)
+    assert (statements._admission.statements.used, statements._admission.transactions.used) == (
+        0,
+        0,
+    )
     assert statements._context.governor.memory.used_bytes["statements"] == 0
 
 
