@@ -314,7 +314,7 @@ class _QueryProgram:
         gathered = None if run.view is None else run.view.gathered
 
         def part(*, has_more: bool) -> Table:
-            rows, size = result.take()
+            rows, size, memory = result.take()
             steps = None
             if run.profile is not None:
                 steps = explained(
@@ -326,6 +326,7 @@ class _QueryProgram:
                 bound=result.bound,
                 plan=steps,
                 size_bytes=size,
+                memory=memory,
                 has_more=has_more,
             )
 
@@ -344,9 +345,12 @@ class _QueryProgram:
             if run.view is None or not run.view.is_streaming:
                 raise
             raise run.view.generation.file.budget.refusal() from error
+        else:
+            last = part(has_more=False)
         finally:
+            result.take()  # the traceback of a refusal must not keep the rows
             run.close()
-        yield part(has_more=False)
+        yield last
 
     def _require(self, parameters: Mapping[str, Datum]) -> None:
         for name, offset in self._info.parameters.items():

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
 import msgspec
 
+from cluster_core.common.memory import Reservation
 from cluster_core.common.types import Timestamp
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
@@ -68,6 +69,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     system_updates: int = 0
     size_bytes: int = 0
     """The approximate size of ``rows`` in memory."""
+    memory: Reservation | None = None
     has_more: bool = False
     """True in every part of a streamed result but the last. No part is empty."""
     rest: AsyncGenerator[Table, None] | None = None
@@ -176,6 +178,8 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
     notifications: Sequence[Notification] = ()
     """Empty unless ``ClientInfo.wants_notifications`` is set."""
+    memory: Reservation | None = None
+    """The reservation of large ``rows``, unless they belong to an embedding program."""
     rest: ResultStream | None = None
     """Set if ``rows`` are only a part of a streamed result. The caller must exhaust or close it.
 

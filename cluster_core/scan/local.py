@@ -19,7 +19,7 @@ from cluster_core.scan.host import QueryHost, ReadAgain, ReadPoint
 from cluster_core.scan.local_expand import expand
 from cluster_core.scan.local_lookup import history, load, locate, owners
 from cluster_core.scan.local_scan import count, scan
-from cluster_core.scan.task_context import TaskContext
+from cluster_core.scan.task_context import Hold, TaskContext
 from cluster_core.scan.tasks import (
     Again,
     Budget,
@@ -51,7 +51,9 @@ async def run_task_bytes(host: QueryHost, request: bytes) -> bytes:
         raise OutcomeUnknown("the query exceeded timeout_ms", bound="timeout_ms") from None
 
 
-async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget) -> Result:
+async def run_task(
+    task: Task, host: QueryHost, point: ReadPoint, budget: Budget, hold: Hold | None = None
+) -> Result:
     """Run ``task`` here. Raises ReadAgain, and what the host raises when it cannot serve."""
     partitions = partitions_of(task)
     replicas = host.require_histories(partitions, point.timestamp)
@@ -61,7 +63,7 @@ async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget
         if index is not None:
             await host.wait_applied(partition, index)
     try:
-        result = await _run(task, TaskContext(host, point, budget, unsettled))
+        result = await _run(task, TaskContext(host, point, budget, unsettled, hold))
     except StorageDamaged as error:  # this server is about to give up its replicas
         raise NoLeader(f"the store of {host.node_id} is damaged; retry the request") from error
     if replicas != host.require_histories(partitions, point.timestamp):

@@ -71,6 +71,7 @@ async def load(task: LoadTask, work: TaskContext) -> LoadResult:
         if size >= work.budget.bytes:
             break
         if read >= _BURST:
+            work.hold(size)
             await work.spend(read, weight)
             read = weight = 0
     await work.spend(read, weight)

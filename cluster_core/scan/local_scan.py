@@ -88,7 +88,7 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
             if len(result.decoded) == len(result.rows):
                 result.decoded += decoded[:room]
             result.rows += _stored(found[:room])
-            size += weight
+            work.hold(min(size := size + weight, work.budget.bytes))
             if len(found) > room:
                 result.more = True
                 result.bound = "bytes" if len(result.rows) < task.limit else None
@@ -179,6 +179,7 @@ async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
                 place = order(record_properties(record)) + keys.entity_id(key) + here
                 if place > task.after:
                     best.add(place, key, record)
+            work.hold(min(best.size_bytes, work.budget.bytes))
             await work.yield_if_used_up()
             if work.exhausted:
                 return best.result(work.scanned, task.limit, "scanned")
@@ -220,7 +221,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
             result.more = True
             result.bound = "bytes" if len(result.rows) < task.limit else None
             break
-        size += len(record)
+        work.hold(size := size + len(record))
         result.rows += _stored([(key, record)])
         row = await _next_match(streams[number], fits, work)
         if row is None:
@@ -257,7 +258,7 @@ class _TopK:
         self._count = count
         self._size_max = size_max
         self._rows: list[tuple[bytes, bytes, bytes]] = []
-        self._size = 0
+        self.size_bytes = 0
         self._ceiling: bytes | None = None
         self._over_size = False
 
@@ -265,8 +266,8 @@ class _TopK:
         if self._ceiling is not None and place >= self._ceiling:
             return
         self._rows.append((place, key, record))
-        self._size += len(record)
-        if len(self._rows) >= 2 * self._count + PAUSE_AFTER or self._size > 2 * self._size_max:
+        self.size_bytes += len(record)
+        if len(self._rows) >= 2 * self._count + PAUSE_AFTER or self.size_bytes > 2 * self._size_max:
             self._prune()
 
     def _prune(self) -> None:
@@ -282,7 +283,7 @@ class _TopK:
         if keep < len(rows):
             self._ceiling = rows[keep][0]
             del rows[keep:]
-        self._size = size
+        self.size_bytes = size
 
     def result(self, scanned: int, limit: int, bound: str | None) -> ScanResult:
         self._prune()

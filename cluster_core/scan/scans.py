@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from functools import partial
 from heapq import merge
 from itertools import chain
-from typing import NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from msgspec import structs
 
@@ -35,6 +35,10 @@ from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 
 __all__ = ["count", "find", "id_range", "stream"]
+
+PAGE_BYTES: Final = 1 << 20
+_PAGE_ROWS_MIN: Final = 128
+"""A page of larger records grows to this length, since its last burst is read twice."""
 
 
 class _Found(NamedTuple):
@@ -246,12 +250,18 @@ class _ServerScan:
         self.has_more = True
         self._node = node
         self._gather = gather
+        # Each page of a property index reads its whole range, so those pages stay long.
+        self._page_bytes = gather.limits.query_bytes_max if task.access.index else PAGE_BYTES
 
     async def read(self, limit_max: int) -> None:
-        result = await self._gather.ask(self._node, self.task, ScanResult)
+        page_bytes = min(self._page_bytes, self._gather.limits.query_bytes_max)
+        result = await self._gather.ask(self._node, self.task, ScanResult, page_bytes)
         if result.bound == "scanned":
             self._gather.bound = result.bound
             return
+        self._gather.hold_records(size := sum([len(row.record) for row in result.rows]))
+        if result.bound == "bytes":
+            self._page_bytes = max(page_bytes, _PAGE_ROWS_MIN * size // len(result.rows))
         self.rows, self.has_more = await decode_rows(result.rows, result.decoded), result.more
         if result.more:
             last = _position(self.rows[-1], self._gather)

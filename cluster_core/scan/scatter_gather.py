@@ -137,7 +137,7 @@ class ScatterGather:
         self.index: str | None = None
         """The index that was used, set by the caller."""
         self.memory: MemoryBudget | None = None
-        """The budget of a JSON query, set by the caller. A statement has its own account."""
+        """The budget for the records in flight, set by the caller."""
         self._reservation: Reservation | None = None
         self._deadline = deadline
         self._time_slice = TimeSlice(PAUSE_AFTER)
@@ -167,6 +167,9 @@ class ScatterGather:
             held = self._reservation = self._reservation or self.memory.reserve("queries")
             if size > held.size_bytes:
                 held.resize(size + SMALL_BYTES)
+
+    def hold_records(self, size_bytes: int) -> None:
+        self.hold(record_bytes=size_bytes)
 
     def release(self) -> None:
         if self._reservation is not None:
@@ -231,7 +234,9 @@ class ScatterGather:
         scanned = min(scanned_left, scanned_max or scanned_left)
         budget = Budget(scanned, bytes_left or self.limits.query_bytes_max)
         if node == self.host.node_id:
-            result: Result | Again = await run_task(task, self.host, self.point, budget)
+            result: Result | Again = await run_task(
+                task, self.host, self.point, budget, self.hold_records
+            )
         else:
             result = await self._ask_remote(node, task, budget)
         if isinstance(result, Again):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import compress
 from operator import itemgetter
 from struct import Struct
@@ -28,7 +28,7 @@ from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
 from cluster_core.storage.mvcc import last_value, visible_batches
 
-__all__ = ["PAUSE_AFTER", "RecordFilter", "TaskContext", "weight_of"]
+__all__ = ["PAUSE_AFTER", "Hold", "RecordFilter", "TaskContext", "weight_of"]
 
 PAUSE_AFTER: Final = SLICE_WORK
 """Stored pairs between yields: about 2 ms, at 3 to 5 µs per decoded record."""
@@ -38,6 +38,12 @@ _pack_u64: Final = Struct(">Q").pack
 _VALUE: Final = itemgetter(1)
 
 _Pairs = list[tuple[bytes, bytes]]
+Hold = Callable[[int], None]
+"""Reserves memory for a result with so many bytes of records. Raises Overloaded or TooLarge."""
+
+
+def _hold_nothing(size_bytes: int) -> None:
+    """The result of a peer's task is sent as soon as it is complete."""
 
 
 class TaskContext:
@@ -46,6 +52,7 @@ class TaskContext:
     __slots__ = (
         "budget",
         "engine",
+        "hold",
         "host",
         "point",
         "scanned",
@@ -55,8 +62,14 @@ class TaskContext:
     )
 
     def __init__(
-        self, host: QueryHost, point: ReadPoint, budget: Budget, unsettled: list[int]
+        self,
+        host: QueryHost,
+        point: ReadPoint,
+        budget: Budget,
+        unsettled: list[int],
+        hold: Hold | None = None,
     ) -> None:
+        self.hold: Hold = hold or _hold_nothing
         self.host = host
         self.engine = host.engine
         self.point = point

@@ -9,7 +9,7 @@ import httpx
 import pytest
 import pytest_asyncio
 from neo4j import AsyncGraphDatabase
-from neo4j.exceptions import ClientError
+from neo4j.exceptions import ClientError, TransientError
 
 from cluster_core.coordinator.statements.execution.streaming import SuspendedStatement
 from cluster_core.cypher.runtime import result as result_buffer
@@ -236,3 +236,16 @@ async def test_the_shell_prints_the_whole_result_or_only_the_error(address, caps
     printed = capsys.readouterr()
     assert not printed.out
     assert "ArithmeticError" in printed.err
+
+
+@pytest.mark.parametrize("count", [500, 5_000])
+async def test_preempted_rows_end_the_result_with_a_transient_error(cluster, driver, count):
+    async with driver.session(fetch_size=10) as session:
+        result = await session.run(f"UNWIND range(1, {count}) AS n RETURN $text", text=TEXT)
+        await result.peek()
+        reserved = cluster.memory._transient_work()
+        (rows,) = [work for work in reserved if work.share == "results"]
+        assert rows.owner.preempt()
+        assert (cluster.memory.used_bytes["results"], running(cluster)) == (0, 0)
+        with pytest.raises(TransientError, match="Another user or database"):
+            await result.value()

@@ -224,6 +224,7 @@ class BoltConnection(asyncio.Protocol):
                     handler.interrupt()
             unparsed = self._unparsed()
             if not self.transport.is_closing():
+                self._claim.owner = handler.owner
                 self._claim.resize(unparsed + self._waiting_bytes)
         except KotobaError as error:
             self._refused = error.with_traceback(None)  # its frames hold the input

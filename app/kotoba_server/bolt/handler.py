@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
-from cluster_core.common.tenants import OWNER, Owner, Tenant
+from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt import messages
@@ -131,6 +131,11 @@ class BoltHandler:
         self._cancel_scope = CancelScope(partial(Interrupted, "The client cancelled the statement"))
         self._connection_id = f"bolt-{randbits(31)}"
         self._client: ClientInfo | None = None
+
+    @property
+    def owner(self) -> Owner | None:
+        """The tenant for which the connection's input counts."""
+        return self._claim.owner
 
     async def answer(self, data: bytes) -> None:
         """Execute the message in ``data`` and buffer its response."""
@@ -258,7 +263,7 @@ class BoltHandler:
             self._admit()
         principal = identity_of(self._scope)
         # A message is decoded before it names its database, and so counts for the previous one.
-        OWNER.set(Owner(Tenant(database_name(None, principal), principal.name)))
+        self._claim.owner = Owner(Tenant(database_name(None, principal), principal.name))
         return {"credentials_expired": True} if principal.must_change_password else {}
 
     def _is_key(self, secret: str) -> bool:
@@ -356,6 +361,8 @@ class BoltHandler:
         self._has_committed = self._commits and self._transaction is None
         database = SYSTEM_DATABASE if needs.command else database
         opened = OpenResult(result, bookmark, self._claim.hand_over(), database)
+        if not self._commits and not statement.program.may_batch:
+            opened.allow_preemption()
         return self._open(opened, result.columns, result.elapsed_ms)
 
     def _open(
@@ -423,6 +430,7 @@ class BoltHandler:
         result, left = self.session.result(wanted.qid), wanted.n
         if isinstance(result, FailedResult):
             raise result.error.detached()
+        result.require_kept()
         # DISCARD of all rows stops a statement, unless the summary must have its whole profile.
         if sends or left != -1 or result.part.plan is not None:
             while left and not result.is_exhausted:
@@ -434,6 +442,7 @@ class BoltHandler:
                 left -= 0 if left == -1 else len(rows)
                 if sends:
                     await self._stream(rows)
+                    result.require_kept()
             if not result.is_exhausted:
                 return _HAS_MORE
         self.session.close(wanted.qid)
@@ -501,7 +510,7 @@ class BoltHandler:
         name = self._session_database = database_name(options.db, principal)
         if options.db and name != DATABASE:
             await has_graph(self._database, principal, name, is_required=True)
-        OWNER.set(Owner(Tenant(name, principal.name)))
+        self._claim.owner = Owner(Tenant(name, principal.name))
         _refuse_impersonation(options)
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)

@@ -7,7 +7,11 @@ from collections.abc import Sequence
 from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from msgspec.structs import replace
+
 from cluster_core.common.activity import DATABASE
+from cluster_core.common.memory import preempted
+from cluster_core.common.tenants import Owner
 from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
 from kotoba_server.bolt.messages import RECORD_HEAD
 from kotoba_server.bolt.packstream import list_head, pack_scalars
@@ -43,6 +47,22 @@ class OpenResult:
         self.notifications: Final = part.notifications
         self.bookmark: Final = bookmark
         self._taken = 0
+        self._is_preempted = False
+
+    def allow_preemption(self) -> None:
+        """Let another tenant take the memory of the rows. Nothing may have been committed."""
+        if (memory := self.part.memory) is not None:
+            memory.owner = Owner(memory.owner.tenant, self._preempt)
+
+    def _preempt(self) -> bool:
+        self.close()
+        self._is_preempted = True
+        return True
+
+    def require_kept(self) -> None:
+        """Raise Overloaded if the rows were dropped."""
+        if self._is_preempted:
+            raise preempted()
 
     @property
     def needs_part(self) -> bool:
@@ -61,9 +81,18 @@ class OpenResult:
 
     async def next_part(self) -> None:
         assert self.part.rest is not None
+        self._release_rows()
         self.part, self._taken = await self.part.rest.next(), 0
+        self.allow_preemption()
+
+    def _release_rows(self) -> None:
+        if (memory := self.part.memory) is not None:
+            memory.release()
+            memory.owner = Owner()  # it refers back to this object
+            self.part, self._taken = replace(self.part, rows=[], memory=None), 0
 
     def close(self) -> None:
+        self._release_rows()
         if self._claim is not None:
             self._claim.close()
         if self.part.rest is not None:

@@ -115,6 +115,7 @@ class DataHandlers:
         self._database = database
         self._access = access
         self._bodies = bodies
+        self.memory: Final = database.memory
         self._limits = database.config.limits
         self.transactions: Final = OpenTransactions(database)
         self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)

@@ -17,6 +17,7 @@ from typing import Final
 from opentelemetry import propagate, trace
 from starlette.types import Message, Receive, Scope, Send
 
+from cluster_core.common.memory import SMALL_BYTES
 from cluster_core.common.tracing import TRACER, is_traced
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.data_handlers import DataHandlers
@@ -51,6 +52,7 @@ class FastPath:
     def __init__(self, handlers: DataHandlers, access: Access, metrics: Metrics) -> None:
         self._access = access
         self._metrics = metrics
+        self._memory = handlers.memory
         self.node: Final = self._application(handlers.node, NODE_PATH, "GET")
         self.by_method_and_path: Final[dict[tuple[str, str], Handler]] = {
             ("POST", path): self._application(respond, path, "POST")
@@ -88,11 +90,23 @@ class FastPath:
                 return
             status, headers, body = response
             await send({"type": "http.response.start", "status": status, "headers": headers})
-            await send({"type": "http.response.body", "body": body})
+            if len(body) <= SMALL_BYTES:
+                await send({"type": "http.response.body", "body": body})
+            else:
+                await self._send_large(send, body)
             self._access.charge_bytes(scope, len(body))
             observe(route, method, status, perf_counter() - started)
 
         return _with_span(handle, route, method) if is_traced() else handle
+
+    async def _send_large(self, send: Send, body: bytes) -> None:
+        """Count ``body`` in the memory budget until the client has read it."""
+        (reservation := self._memory.reserve("results")).record(len(body))
+        try:
+            await send({"type": "http.response.body", "body": body, "more_body": True})
+            await send({"type": "http.response.body", "body": b""})
+        finally:
+            reservation.release()
 
     async def _send_charged(self, scope: Scope, send: Send, message: Message) -> None:
         await send(message)

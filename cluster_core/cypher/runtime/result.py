@@ -1,10 +1,15 @@
-"""Result buffer: collects a statement's rows up to the size limit of a response."""
+"""Result buffer: collects a statement's rows up to the size limit of a response.
+
+Nodes and relationships are loaded about a part's worth at a time. Each part draws on the server's
+memory budget for as long as it is kept.
+"""
 
 from __future__ import annotations
 
 from itertools import chain
 from typing import Final
 
+from cluster_core.common.memory import Reservation
 from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
     WITH_ELEMENTS,
@@ -14,7 +19,7 @@ from cluster_core.cypher.runtime.context import (
     size_of,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES, text_bytes
-from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
 
 __all__ = ["ResultBuffer"]
@@ -22,7 +27,14 @@ __all__ = ["ResultBuffer"]
 _SMALL: Final = frozenset((type(None), bool, int, float))
 _ELEMENTS: Final = frozenset((Node, Relationship))
 PART_BYTES: Final = 1 << 20
-"""A part of a streamed result takes no further batch once it has this size."""
+"""A part of a streamed result takes no further rows once it has this size."""
+LOADED_BYTES: Final = 1 << 20
+_FIRST_LOADED_ROWS: Final = 100
+"""These show how many rows have ``LOADED_BYTES``."""
+_STEP_BYTES: Final = 64 << 10
+"""Memory is reserved in steps of this size. The first step needs no reservation."""
+_COPIES: Final = 2
+"""Rows are in memory as values and as encoded."""
 
 
 class ResultBuffer:
@@ -31,33 +43,36 @@ class ResultBuffer:
         self._width = width
         self._may_be_cut = may_be_cut
         self._bytes = 0
+        self._memory: Reservation | None = None
+        self._loaded_rows = _FIRST_LOADED_ROWS
         self.rows: Rows = []
         self.bound: str | None = None
         self.taken = 0
         """The number of rows that :meth:`take` has returned."""
 
-    def take(self) -> tuple[Rows, int]:
-        """Empty the buffer, and return its rows and their size in bytes."""
-        part, self.rows, self._bytes = (self.rows, self._bytes), [], 0
-        self.taken += len(part[0])
+    def take(self) -> tuple[Rows, int, Reservation | None]:
+        """Empty the buffer, and return its rows, their size in bytes and their reservation."""
+        part = self.rows, self._bytes, self._memory
+        self.taken += len(self.rows)
+        self.rows, self._bytes, self._memory = [], 0, None
         return part
 
     async def fill(self, rows: Rows) -> Rows:
         """Add rows to a part of a streamed result, and return those that belong to the next."""
-        if self._bytes >= PART_BYTES:
-            return rows
-        fitting = await self._weighed(rows)
-        self.rows += rows[:fitting]
+        fit = True
+        while rows and fit and self._bytes < PART_BYTES:
+            rows, fit = await self._add_leading(rows)
         if not self.rows:
             limit = self._run.limits.query_bytes_max
             raise TooLarge.beyond("query_bytes_max", limit, "a row is too large: return less")
-        return rows[fitting:]
+        return rows
 
     async def add(self, rows: Rows) -> bool:
         """Add rows. When full, return False, or raise TooLarge if the statement writes."""
-        fitting = await self._weighed(rows)
-        self.rows += rows[:fitting]
-        if fitting == len(rows):
+        fit = True
+        while rows and fit:
+            rows, fit = await self._add_leading(rows)
+        if fit:
             return True
         if not self._may_be_cut:
             limit = self._run.limits.query_bytes_max
@@ -65,9 +80,24 @@ class ResultBuffer:
         self.bound = "bytes"
         return False
 
-    async def _weighed(self, rows: Rows) -> int:
-        """Load the rows' elements, and return the number of rows that fit."""
-        run, room = self._run, self._run.limits.query_bytes_max - self._bytes
+    async def _add_leading(self, rows: Rows) -> tuple[Rows, bool]:
+        """Add some rows. Return the rest, and False if the size limit has been reached."""
+        leading, before = rows, self._bytes
+        if (fitting := self._weigh_scalars(rows)) is None:
+            leading = rows[: self._loaded_rows]
+            if self._may_be_cut and self._loaded_rows < _FIRST_LOADED_ROWS:
+                leading = [list(map(_unshared, row)) for row in leading]
+            if fitting := await self._load_and_weigh(leading):
+                self._loaded_rows = 1 + LOADED_BYTES * fitting // (self._bytes - before)
+        self.rows += leading[:fitting]
+        if self._bytes // _STEP_BYTES > before // _STEP_BYTES:
+            self._memory = self._memory or self._run.governor.memory.reserve("results")
+            self._memory.resize(_COPIES * self._bytes)
+        return rows[fitting:], fitting == len(leading)
+
+    def _weigh_scalars(self, rows: Rows) -> int | None:
+        """Return the number of rows that fit, or None if they must be weighed one by one."""
+        room = self._run.limits.query_bytes_max - self._bytes
         if _SMALL.issuperset(map(type, chain.from_iterable(rows))):
             fitting = min(len(rows), room // (each := ITEM_BYTES * self._width))
             self._bytes += fitting * each
@@ -75,6 +105,11 @@ class ResultBuffer:
         if (size := _plain_bytes(rows)) is not None and size <= room:
             self._bytes += size
             return len(rows)
+        return None
+
+    async def _load_and_weigh(self, rows: Rows) -> int:
+        """Load the rows' elements, and return the number of rows that fit."""
+        run, room = self._run, self._run.limits.query_bytes_max - self._bytes
         weighed: list[tuple[int, list[Element]]] = []
         for row in rows:
             size = ITEM_BYTES * len(row)
@@ -107,6 +142,15 @@ class ResultBuffer:
             if self._bytes > run.limits.query_bytes_max:
                 return count
         return len(weighed)
+
+
+def _unshared(value: Datum) -> Datum:
+    """Copy an unloaded element, or its batch would keep the record after it has been sent."""
+    if type(value) not in _ELEMENTS or value.properties is not None or value.deleted:
+        return value
+    if type(value) is Node:
+        return Node(value.id)
+    return Relationship(value.id, value.type, value.source, value.target)
 
 
 def _plain_bytes(rows: Rows) -> int | None:

@@ -20,6 +20,7 @@ from cluster_core.common.status import (
     RebalancingStatus,
     TaskStatus,
 )
+from cluster_core.common.tenants import Shortage
 from cluster_core.jobs.ingest.job import IngestJob
 from cluster_core.server.diagnostics import (
     Certificate,
@@ -287,6 +288,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         [("warning", "disk_slow", "the disk of node2 takes 140 ms to sync")],
     ),
     (
+        with_report("node2", shortages=[Shortage("memory_bytes_max", "memory", "neo4j", "", 90)]),
+        [("notice", "limit_reached", "node2 ran out of memory in the last 5 minutes: database")],
+    ),
+    (
         with_report("node2", search_indexes_too_large=1),
         [("warning", "search_index_too_large", "a vector or full-text index does not fit")],
     ),
@@ -494,3 +499,11 @@ def test_a_scheduled_job_that_has_never_saved_anything_becomes_late() -> None:
     assert issues_in(facts) == []
     later = replace(facts, reports={name: report(wall_ms=3_600_000) for name in NODES})
     assert [issue.code for issue in issues_in(later)] == ["backup_late"]
+
+
+def test_the_holder_of_a_limit_is_named_only_to_those_who_may_know_it():
+    shortage = Shortage("memory_bytes_max", "memory", "north", "nora", 90)
+    facts = with_report("node2", shortages=[shortage])
+    assert "user nora in database north" in issues_in(facts)[0].summary
+    assert "nora" not in repr(issues_in(replace(facts, shows_users=False)))
+    assert "north" not in repr(issues_in(replace(facts, databases={})))

@@ -133,7 +133,8 @@ async def test_a_batched_statement_returns_its_memory(uncollected, divisor):
     assert uncollected.memory.used_bytes["transactions"] == 0
 
 
-async def test_a_transaction_that_only_read_returns_its_memory(uncollected):
+async def test_a_transaction_that_only_read_returns_its_memory(uncollected, monkeypatch):
+    monkeypatch.setattr(store, "TRACKED_COST_MIN", 1e18)  # it keeps nothing from the cache
     used = uncollected.memory.used_bytes
     transaction = uncollected.begin_cypher(eager_constraints=True)
     await transaction.run("MATCH (t:Text) RETURN t")

@@ -191,7 +191,9 @@ def reads_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
 def skips_gc_threshold_recheck(patch: pytest.MonkeyPatch) -> None:
     """The GC threshold is checked before a read but not after it."""
 
-    async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget) -> Result:
+    async def run_task(
+        task: Task, host: QueryHost, point: ReadPoint, budget: Budget, _hold=None
+    ) -> Result:
         for partition in local.partitions_of(task):
             host.require_histories([partition], point.timestamp)
             index = point.applied.get(partition)

@@ -269,10 +269,13 @@ def test_an_idle_search_index_gives_way_to_a_busy_one_and_comes_back():
                 assert await rows(node, "shop", SEARCH) == [[1.0]]
         with pytest.raises(TooLarge, match="does not fit"):
             await rows(node, "blog", SEARCH)
-        for database in ("blog", "shop"):
-            await asyncio.sleep(memory.EVICTABLE_AFTER_S + 1)
+        await asyncio.sleep(memory.EVICTABLE_AFTER_S + 1)
+        for database in ("blog", "shop"):  # the lender need not wait for the borrower to be idle
             assert await rows(node, database, SEARCH) == [[1.0]]
             assert node.founded.memory.used_bytes["search_indexes"] <= 500_000
+        with pytest.raises(TooLarge, match="does not fit"):
+            await rows(node, "blog", SEARCH)
+        assert await rows(node, "shop", SEARCH) == [[1.0]]
         await node.ask(lambda c: c.drop_database("shop"))
         await asyncio.sleep(3)
         assert not (node.search_folder / "database-1").exists()

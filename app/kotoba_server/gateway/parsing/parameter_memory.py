@@ -9,6 +9,7 @@ import re
 from typing import Final, NamedTuple, Protocol
 
 from cluster_core.common.memory import Ceiling, MemoryBudget, Reservation
+from cluster_core.common.tenants import Owner
 from cluster_core.errors import TooLarge
 
 __all__ = ["SPLIT_ADVICE", "UNCLAIMED_BYTES", "AddMemory", "Claim", "ParameterMemory", "TextSize"]
@@ -38,9 +39,11 @@ class AddMemory(Protocol):
 class Claim:
     """The memory of one request."""
 
-    __slots__ = ("_memory", "_reservation", "_size")
+    __slots__ = ("_memory", "_reservation", "_size", "owner")
 
     def __init__(self, memory: ParameterMemory) -> None:
+        self.owner: Owner | None = None
+        """By default, that of the running task."""
         self._memory = memory
         self._size = 0
         self._reservation: Reservation | None = None
@@ -52,7 +55,10 @@ class Claim:
         else:
             self._size += size
         if scratch > UNCLAIMED_BYTES:
-            self._memory.budget.reserve("parameters", scratch).release()
+            reservation = self._memory.budget.reserve("parameters")
+            reservation.owner = self.owner or reservation.owner
+            reservation.resize(scratch)
+            reservation.release()
 
     def resize(self, size: int) -> None:
         """Raises TooLarge if ``size`` can never fit, and Overloaded if it does not fit now."""
@@ -63,6 +69,7 @@ class Claim:
                 raise TooLarge.beyond(ceiling.name, limit, detail)
             if self._reservation is None:
                 self._reservation = budget.reserve("parameters", ceiling=ceiling)
+            self._reservation.owner = self.owner or self._reservation.owner
             self._reservation.resize(size)
         elif self._reservation is not None:
             self._reservation.release()
@@ -80,7 +87,6 @@ class Claim:
         self._size = 0
         if self._reservation is not None:
             self._reservation.release()
-            self._reservation = None  # the next request may have another owner
 
 
 class TextSize:

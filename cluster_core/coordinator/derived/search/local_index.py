@@ -306,6 +306,7 @@ class LocalIndex:
                 raise _Stale
             self.current, self._held = content, content.held
             self.is_too_large = False
+            self._resources.memory.record()
         finally:
             self._build_s = now() - began
 

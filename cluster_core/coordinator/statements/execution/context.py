@@ -86,6 +86,7 @@ class StatementContext:
             take,
             track_reads=track_reads,
             lasting=lasting,
+            memory=self.governor.memory,
         )
 
     def reader_at(self, point: ReadPoint, *, track_reads: bool) -> SnapshotReader:

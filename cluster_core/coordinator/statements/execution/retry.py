@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import wall_of
+from cluster_core.common.tenants import Owner
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.statements.activity.registry import Activity
@@ -115,13 +116,18 @@ async def execute(
     functions = FunctionContext(
         statement.now_ms, context.random, store.digest_of, statement.integer_ids, context.database
     )
+    table: Table | None = None
     try:
         with limiting_values(context.limits):
-            return await statement.program.run(
+            table = await statement.program.run(
                 store, statement.parameters, functions, context.governor, stream=stream
             )
     except CypherError as error:
         raise error.locate(statement.text) from None
+    finally:
+        if table is None or not table.has_more:
+            store.snapshot_reader.release_memory()
+    return table
 
 
 async def result_of(
@@ -137,6 +143,9 @@ async def result_of(
         rows = await store.presented(table.rows)
     except CypherError as error:
         raise error.locate(statement.text) from None
+    is_remote = store.activity is not None and store.activity.client.protocol != "embedded"
+    if (memory := table.memory if is_remote else None) is not None:
+        memory.owner = Owner(memory.owner.tenant)  # ending the transaction does not free the rows
     return CypherResult(
         columns=table.columns,
         rows=rows,
@@ -146,6 +155,7 @@ async def result_of(
         operations=counters.operations,
         system_updates=table.system_updates,
         bound=table.bound,
+        memory=memory,
         plan=table.plan,
         explained_access=table.explained_access,
         scanned=store.scanned,

@@ -79,7 +79,7 @@ class SuspendedStatement:
         assert store.activity is not None
         self._activity = store.activity
         self._activity.rows += len(first.rows)
-        self._resume_reads = store.snapshot_reader.suspend()
+        self._resume_reads, self._end_reads = store.snapshot_reader.suspend()
         self._running = asyncio.Lock()
         self._buffered: deque[CypherResult] = deque()
         self._ended: KotobaError | None = None
@@ -170,3 +170,4 @@ class SuspendedStatement:
     async def _close_operators(self) -> None:
         async with self._running:
             await self._tables.aclose()
+            self._end_reads()

@@ -15,6 +15,7 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.columns.read_log import ReadLog
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
 from cluster_core.common.versions import OWNER_RECORDS, PAIR_LOOKUPS
@@ -140,7 +141,9 @@ class SnapshotReader:
         *,
         track_reads: bool,
         lasting: bool = False,
+        memory: MemoryBudget | None = None,
     ) -> None:
+        self._memory = memory
         self.read_tracker: Final = ReadTracker(reads.partitions) if track_reads else None
         self.snapshot: Snapshot | None = None
         self.consistency: ServedConsistency = "strong"
@@ -161,6 +164,11 @@ class SnapshotReader:
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
+
+    def release_memory(self) -> None:
+        """Return the memory of the current statement's records in flight."""
+        if self._gather is not None:
+            self._gather.release()
 
     def speculate(self, snapshot: Snapshot, limits: LimitConfig) -> None:
         """Read a ``snapshot`` that may be stale, within narrower ``limits``."""
@@ -252,10 +260,10 @@ class SnapshotReader:
             raise ReadAgain(self.timestamp)
         self.is_lasting = gather.is_lasting = True
 
-    def suspend(self) -> Callable[[float], None]:
-        """Return a function that continues the current statement with a new deadline.
+    def suspend(self) -> tuple[Callable[[float], None], Callable[[], None]]:
+        """Return functions that continue the current statement with a new deadline, and end it.
 
-        Other statements may run in between, so it restores all that :meth:`begin` resets.
+        Other statements may run in between, so the first restores all that :meth:`begin` resets.
         """
         gather = self._gather
         assert gather is not None
@@ -264,7 +272,7 @@ class SnapshotReader:
             self.deadline, self._gather = deadline, gather
             gather.extend(deadline)
 
-        return resume
+        return resume, gather.release
 
     async def _reading(self) -> _StatementGather:
         if self._gather is None:
@@ -281,7 +289,7 @@ class SnapshotReader:
                         self.snapshot = snapshot
             make = _SpeculativeGather if self.snapshot.is_speculative else _StatementGather
             gather = make(self._reads, self.snapshot.point, limits, self.deadline)
-            gather.is_lasting = self.is_lasting
+            gather.is_lasting, gather.memory = self.is_lasting, self._memory
             self._gather = self._gather or gather
         self._require_whole(self._gather)
         return self._gather
@@ -409,6 +417,7 @@ class SnapshotReader:
             if self.loaded_bytes - before > most:
                 detail = f"a statement may read {most} bytes of records at a time"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
+            gather.hold_records((self.loaded_bytes - before) // 2)  # only decoded ones are kept
             found += decoded
         return found
 
