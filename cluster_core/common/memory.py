@@ -64,6 +64,7 @@ SMALL_BYTES: Final = 1 << 20
 PATIENCE_S: Final = 1.0
 """How long new work waits for memory."""
 RESTRAINT_S: Final = 10.0
+_UNRESTRAINED_BYTES: Final = 64 << 10
 _FREEING_S: Final = 2.0
 """The memory of preempted work may stay resident for this long."""
 _TRANSIENT: Final = frozenset(get_args(_WorkShare)) - {"search_indexes", "named_graphs"}
@@ -260,7 +261,7 @@ class MemoryBudget:
 
     def _is_restrained(self, reservation: Reservation, size_bytes: int) -> bool:
         tenants, bytes_max, until = self._restraint
-        if reservation.owner.tenant not in tenants or size_bytes <= SMALL_BYTES:
+        if reservation.owner.tenant not in tenants or size_bytes <= _UNRESTRAINED_BYTES:
             return False
         if reservation.share not in _TRANSIENT or asyncio.get_running_loop().time() > until:
             return False
@@ -277,9 +278,13 @@ class MemoryBudget:
         self._restraint = _Restraint(rivals, holdings.total() * 2 // 3, now + RESTRAINT_S)
         sizes = Counter[Owner]()
         for work in everything:
-            sizes[work.owner] += work.size_bytes
+            if work.owner.tenant in rivals and work.owner.preempt is not None:
+                sizes[work.owner] += work.size_bytes
+        available = self.free_bytes + sum(cache.size_bytes for cache in self._caches)
+        if size_bytes - reservation.size_bytes > sizes.total() + available + self._margin_bytes:
+            return False
         for owner, freed_bytes in sizes.most_common():
-            if owner.tenant in rivals and owner.preempt is not None and owner.preempt():
+            if owner.preempt is not None and owner.preempt():
                 for work in everything:
                     if work.owner == owner:
                         work.release()

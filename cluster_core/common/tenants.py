@@ -88,7 +88,7 @@ def dominant(holdings: Mapping[Tenant, int], tenant: Tenant, more: int) -> froze
         for other, held in holdings.items():
             totals[other[field]] += held
         ((largest, held),) = totals.most_common(1)
-        if own and held > _DOMINANCE * totals[own]:
+        if own and largest and held > _DOMINANCE * totals[own]:
             return frozenset(other for other in holdings if other[field] == largest)
     return frozenset()
 

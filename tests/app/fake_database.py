@@ -296,7 +296,9 @@ class FakeDatabase:
     ) -> Statement:
         access = {"CREATE": "write", "DROP": "schema"}.get(statement.partition(" ")[0], "read")
         needs = Requirements.of({"access", "index" if access == "schema" else access})
-        program: Any = SimpleNamespace(access=access, reads_files=False, requirements=needs)
+        program: Any = SimpleNamespace(
+            access=access, reads_files=False, may_batch=False, requirements=needs
+        )
         return Statement(statement, program, parameters or {}, 0, **how)
 
     async def execute_cypher(self, statement: Statement, **how: Any) -> CypherResult:

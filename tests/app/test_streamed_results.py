@@ -238,14 +238,21 @@ async def test_the_shell_prints_the_whole_result_or_only_the_error(address, caps
     assert "ArithmeticError" in printed.err
 
 
-@pytest.mark.parametrize("count", [500, 5_000])
-async def test_preempted_rows_end_the_result_with_a_transient_error(cluster, driver, count):
+@pytest.mark.parametrize(
+    ("statement", "error"),
+    [
+        ("UNWIND range(1, 500) AS n RETURN $text", TransientError),
+        ("UNWIND range(1, 5000) AS n RETURN $text", TransientError),
+        ("CREATE (w) DELETE w WITH 1 AS one UNWIND range(1, 500) AS n RETURN $text", ClientError),
+    ],
+)
+async def test_preempted_rows_are_retried_only_if_that_is_safe(cluster, driver, statement, error):
     async with driver.session(fetch_size=10) as session:
-        result = await session.run(f"UNWIND range(1, {count}) AS n RETURN $text", text=TEXT)
+        result = await session.run(statement, text=TEXT)
         await result.peek()
         reserved = cluster.memory._transient_work()
         (rows,) = [work for work in reserved if work.share == "results"]
         assert rows.owner.preempt()
         assert (cluster.memory.used_bytes["results"], running(cluster)) == (0, 0)
-        with pytest.raises(TransientError, match="Another user or database"):
+        with pytest.raises(error, match="nother user or database"):
             await result.value()

@@ -205,7 +205,9 @@ class BoltConnection(asyncio.Protocol):
             else:
                 self.transport.write(bytes(version))
                 client = self.transport.get_extra_info("peername")
-                self._handler = BoltHandler(self._gateway, version, client, self._flush)
+                self._handler = BoltHandler(
+                    self._gateway, version, client, self._flush, self.transport.abort
+                )
         return said[HANDSHAKE_BYTES:]
 
     def _queue_messages(self, handler: BoltHandler, size: int = 0) -> None:

@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
+from cluster_core.common.memory import preempted
 from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.cypher.errors import RUNTIME, CypherError
-from cluster_core.errors import KotobaError
+from cluster_core.errors import KotobaError, Terminated
 from kotoba_server.bolt import messages
 from kotoba_server.bolt.consistency import METADATA_KEY, Isolation, isolation_of
 from kotoba_server.bolt.failures import Interrupted, WriteInReadMode, failure_of
@@ -87,10 +88,12 @@ class BoltHandler:
         version: Version,
         client: tuple[str, int],
         flush: Callable[[], Awaitable[None]],
+        abort: Callable[[], None],
     ) -> None:
         self.session: Final = Session(version, gateway.database.config.limits.open_results_max)
         self.out = bytearray()
         self._flush = flush
+        self._abort = abort
         self._convert: Callable[[Any], object] = structure_of
         self._revive: Callable[[Structure], object] = revive
         self._response_start = 0
@@ -128,6 +131,8 @@ class BoltHandler:
         """True if the current message may already have committed something."""
         self._has_committed = False
         """True if the streaming statement has committed. No later error may suggest otherwise."""
+        self._has_lasting_effects = False
+        """True if a retry of the current transaction would repeat committed changes."""
         self._cancel_scope = CancelScope(partial(Interrupted, "The client cancelled the statement"))
         self._connection_id = f"bolt-{randbits(31)}"
         self._client: ClientInfo | None = None
@@ -302,6 +307,7 @@ class BoltHandler:
             raise
 
     def _release(self) -> None:
+        self._has_lasting_effects = False
         if self._transaction is not None:
             self._transaction.rollback()
             self._transaction = None
@@ -361,8 +367,7 @@ class BoltHandler:
         self._has_committed = self._commits and self._transaction is None
         database = SYSTEM_DATABASE if needs.command else database
         opened = OpenResult(result, bookmark, self._claim.hand_over(), database)
-        if not self._commits and not statement.program.may_batch:
-            opened.allow_preemption()
+        self._has_lasting_effects |= self._commits or statement.program.may_batch
         return self._open(opened, result.columns, result.elapsed_ms)
 
     def _open(
@@ -430,7 +435,7 @@ class BoltHandler:
         result, left = self.session.result(wanted.qid), wanted.n
         if isinstance(result, FailedResult):
             raise result.error.detached()
-        result.require_kept()
+        self._require_rows(result)
         # DISCARD of all rows stops a statement, unless the summary must have its whole profile.
         if sends or left != -1 or result.part.plan is not None:
             while left and not result.is_exhausted:
@@ -441,8 +446,10 @@ class BoltHandler:
                 rows = result.take(left)
                 left -= 0 if left == -1 else len(rows)
                 if sends:
+                    result.abort = self._abort
                     await self._stream(rows)
-                    result.require_kept()
+                    result.abort = None
+                    self._require_rows(result)
             if not result.is_exhausted:
                 return _HAS_MORE
         self.session.close(wanted.qid)
@@ -451,6 +458,15 @@ class BoltHandler:
         if result.bookmark is not None:
             summary["bookmark"] = result.bookmark
         return success(summary)
+
+    def _require_rows(self, result: OpenResult) -> None:
+        if result.is_preempted and self._has_lasting_effects:
+            raise Terminated(
+                "The unread rows were dropped, because another user or database needed their "
+                "memory. The changes that were committed stay"
+            )
+        if result.is_preempted:
+            raise preempted()
 
     async def _stream(self, rows: Sequence[Sequence[Any]]) -> None:
         """Encode rows no faster than the client reads them. The request stays admitted meanwhile,

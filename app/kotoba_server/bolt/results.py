@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from cluster_core.common.activity import DATABASE
-from cluster_core.common.memory import preempted
+from cluster_core.common.memory import Reservation
 from cluster_core.common.tenants import Owner
 from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
 from kotoba_server.bolt.messages import RECORD_HEAD
@@ -47,22 +47,27 @@ class OpenResult:
         self.notifications: Final = part.notifications
         self.bookmark: Final = bookmark
         self._taken = 0
-        self._is_preempted = False
+        self._is_computing = False
+        self.is_preempted = False
+        """True once the rows have been dropped, because another tenant needed their memory."""
+        self.abort: Callable[[], None] | None = None
+        """Set while rows are being sent. Only closing the connection frees those."""
+        self._own(part.memory)
+        self._own(claim.reservation if claim else None)
 
-    def allow_preemption(self) -> None:
-        """Let another tenant take the memory of the rows. Nothing may have been committed."""
-        if (memory := self.part.memory) is not None:
+    def _own(self, memory: Reservation | None) -> None:
+        if memory is not None:
             memory.owner = Owner(memory.owner.tenant, self._preempt)
 
     def _preempt(self) -> bool:
+        if self._is_computing:
+            return False
         self.close()
-        self._is_preempted = True
+        self.part, self._taken = replace(self.part, rows=[], rest=None), 0
+        self.is_preempted = True
+        if self.abort is not None:
+            self.abort()
         return True
-
-    def require_kept(self) -> None:
-        """Raise Overloaded if the rows were dropped."""
-        if self._is_preempted:
-            raise preempted()
 
     @property
     def needs_part(self) -> bool:
@@ -82,8 +87,10 @@ class OpenResult:
     async def next_part(self) -> None:
         assert self.part.rest is not None
         self._release_rows()
+        self._is_computing = True  # after an error, the result is closed
         self.part, self._taken = await self.part.rest.next(), 0
-        self.allow_preemption()
+        self._is_computing = False
+        self._own(self.part.memory)
 
     def _release_rows(self) -> None:
         if (memory := self.part.memory) is not None:
@@ -95,6 +102,7 @@ class OpenResult:
         self._release_rows()
         if self._claim is not None:
             self._claim.close()
+            self._claim = None
         if self.part.rest is not None:
             self.part.rest.close()
 

@@ -10,7 +10,7 @@ import pytest
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution import store
-from cluster_core.errors import Overloaded, TooLarge
+from cluster_core.errors import Overloaded, Terminated, TooLarge
 from tests.cluster_core.single_node import single_node
 
 SMALL = ClusterConfig(partition_count=1, memory_bytes_max=64 << 20)
@@ -62,6 +62,23 @@ async def test_a_preempted_transaction_gets_a_transient_error_and_commits_nothin
         with pytest.raises(Overloaded, match="Another user or database"):
             await aborted[0].commit()
         assert (await node.execute_cypher("MATCH (n) RETURN count(n)")).rows == [[0]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "CALL apoc.periodic.iterate('RETURN 1 AS i', 'CREATE ()', {})",
+        "RETURN gds.graph.project('g', 1, 2)",
+        "CREATE INDEX FOR (n:N) ON n.x",
+    ],
+)
+async def test_a_preempted_transaction_with_lasting_effects_is_not_retried(statement):
+    async with single_node(SMALL) as node:
+        transaction = node.begin_cypher()
+        await transaction.run(statement)
+        assert transaction._activity.preempt()
+        with pytest.raises(Terminated, match="needed its memory"):
+            await transaction.commit()
 
 
 @pytest.mark.slow

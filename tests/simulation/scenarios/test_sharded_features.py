@@ -264,7 +264,7 @@ async def over_bolt(cluster, login, *messages):
         chunks.feed(bytes(handler.out))
         handler.out.clear()
 
-    handler = BoltHandler(create_app(cluster), Version(5, 8), ("127.0.0.1", 1), flush)
+    handler = BoltHandler(create_app(cluster), Version(5, 8), ("127.0.0.1", 1), flush, pytest.fail)
     for tag, *fields in (wire.HELLO, {"user_agent": "a test"}), (wire.LOGON, login), *messages:
         await handler.answer(wire.packed(Structure(tag, fields)))
     handler.end()

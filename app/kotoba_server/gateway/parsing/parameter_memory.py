@@ -39,14 +39,14 @@ class AddMemory(Protocol):
 class Claim:
     """The memory of one request."""
 
-    __slots__ = ("_memory", "_reservation", "_size", "owner")
+    __slots__ = ("_memory", "_size", "owner", "reservation")
 
     def __init__(self, memory: ParameterMemory) -> None:
         self.owner: Owner | None = None
         """By default, that of the running task."""
         self._memory = memory
         self._size = 0
-        self._reservation: Reservation | None = None
+        self.reservation: Reservation | None = None
 
     def add(self, size: int, scratch: int = 0, /) -> None:
         """``scratch`` more bytes are needed only in this turn, and are exempt from the ceiling."""
@@ -67,26 +67,26 @@ class Claim:
             if size > (limit := ceiling.bytes_max):
                 detail = f"The request needs more than {limit} bytes of memory. {SPLIT_ADVICE}"
                 raise TooLarge.beyond(ceiling.name, limit, detail)
-            if self._reservation is None:
-                self._reservation = budget.reserve("parameters", ceiling=ceiling)
-            self._reservation.owner = self.owner or self._reservation.owner
-            self._reservation.resize(size)
-        elif self._reservation is not None:
-            self._reservation.release()
+            if self.reservation is None:
+                self.reservation = budget.reserve("parameters", ceiling=ceiling)
+            self.reservation.owner = self.owner or self.reservation.owner
+            self.reservation.resize(size)
+        elif self.reservation is not None:
+            self.reservation.release()
         self._size = size
 
     def hand_over(self) -> Claim:
         """Move everything to a new claim, and return that."""
         other = Claim(self._memory)
-        other._size, other._reservation = self._size, self._reservation
-        self._size, self._reservation = 0, None
+        other._size, other.reservation = self._size, self.reservation
+        self._size, self.reservation = 0, None
         return other
 
     def close(self) -> None:
         """Release everything. The claim may be used again."""
         self._size = 0
-        if self._reservation is not None:
-            self._reservation.release()
+        if self.reservation is not None:
+            self.reservation.release()
 
 
 class TextSize:

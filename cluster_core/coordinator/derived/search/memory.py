@@ -5,8 +5,8 @@ of caches. The indexes of old snapshots are a cache.
 
 All databases share one limit. At that limit, the indexes of idle databases are evicted, and are
 loaded or built again when they are next searched. Eviction is a loan: a database takes its memory
-back from those that came later, even if they are busy. Small indexes that find no room at all use
-the reserve beyond the limit (``common/tenants.py``).
+back from those that have borrowed since, even if they are busy. Small indexes that find no room at
+all use the reserve beyond the limit (``common/tenants.py``).
 """
 
 from __future__ import annotations
@@ -48,8 +48,7 @@ class SearchMemory:
     ) -> None:
         self.used_at = -inf
         """When a client last used one of the indexes."""
-        self._since = inf
-        """When it first had an index in memory."""
+        self._lent_at, self._borrowed_at = inf, -inf
         self._claim_bytes = 0
         """The size up to which it may take memory back."""
         self._in_reserve = False
@@ -77,7 +76,11 @@ class SearchMemory:
             oldest._measure()
             if oldest._current.size_bytes >= before:  # it is being built
                 return self._use_reserve(wanted)
-            oldest._claim_bytes = _CLAIM_FACTOR * before
+            if self._may_reclaim(oldest, wanted):
+                oldest._borrowed_at, oldest._lent_at = -inf, inf
+            else:
+                self._borrowed_at = oldest._lent_at = asyncio.get_running_loop().time()
+                oldest._claim_bytes = _CLAIM_FACTOR * before
         self._in_reserve = False
         return True
 
@@ -88,8 +91,6 @@ class SearchMemory:
         fits = wanted_bytes <= (free if self._in_reserve else free - wanted_bytes)
         fits &= wanted_bytes <= self.limit_bytes // 4
         self._in_reserve |= fits
-        if not fits and wanted_bytes > self._claim_bytes:
-            self._claim_bytes = 0  # or each search would evict the others in vain
         return fits
 
     @property
@@ -116,13 +117,16 @@ class SearchMemory:
     def evictable(self, wanted_bytes: int = 1) -> list[SearchMemory]:
         """Return the databases with indexes in memory that would give way to this one."""
         before = min(self.used_at, asyncio.get_running_loop().time() - EVICTABLE_AFTER_S)
-        since = self._since if wanted_bytes <= self._claim_bytes else inf
-        holders = (peer for peer in self._peers if peer._current.size_bytes)
+        holders = (peer for peer in self._peers if peer._current.size_bytes and peer is not self)
         return [
             peer
             for peer in holders
-            if peer.used_at < before or (peer._since > since and not peer._in_reserve)
+            if peer.used_at < before or self._may_reclaim(peer, wanted_bytes)
         ]
+
+    def _may_reclaim(self, peer: SearchMemory, wanted_bytes: int) -> bool:
+        """Only an idle database lends, and each loan is recalled once, so none thrashes."""
+        return peer._borrowed_at >= self._lent_at and wanted_bytes <= self._claim_bytes
 
     def close(self) -> None:
         if self in self._peers:
@@ -150,8 +154,6 @@ class SearchMemory:
 
     def _measure(self) -> None:
         self._current.record(self._used_bytes(False))
-        if self._current.size_bytes:
-            self._since = min(self._since, asyncio.get_running_loop().time())
         self._historic.record(self._used_bytes(True) - self._current.size_bytes)
 
     def _shrink(self, _size_bytes: int) -> None:

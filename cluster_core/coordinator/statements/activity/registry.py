@@ -157,7 +157,7 @@ class Activity:
         return not self._statement.program.requirements.uses_graph
 
     def owner(self) -> Owner:
-        return Owner(self.tenant, self._preempt)
+        return Owner(self.tenant, self.preempt)
 
     def track(self, attempt: Callable[[], tuple[int, int]], is_stalled: Callable[[], bool]) -> None:
         """Track a new attempt. ``attempt`` counts its scanned and its changed elements, and
@@ -224,14 +224,20 @@ class Activity:
                 self.on_terminate()
         return "committing" if self.is_committing else "terminated"
 
-    def _preempt(self) -> bool:
+    def _is_repeatable(self) -> bool:
+        """Return False if it has had effects that a rollback does not undo."""
+        return not (
+            self._outer or self.committed_changes or self.graph_additions or self.journal
+        ) and self.privileges <= {"access", "read", "write"}
+
+    def preempt(self) -> bool:
         is_running = self.reason is None and self.number in self._registry.running
         if not is_running or self.is_committing or self.builds_constraint:
             return False
         return self.terminate(_PREEMPTED) == "terminated"
 
     def error(self) -> KotobaError:
-        if self.reason is _PREEMPTED and self._outer is None:
+        if self.reason is _PREEMPTED and self._is_repeatable():
             return preempted()
         return Terminated(f"the transaction was terminated {self.reason}")
 

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.supervision import spawn
-from cluster_core.common.tenants import owned_by
+from cluster_core.common.tenants import Owner, owned_by
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import execute, result_of
@@ -93,6 +93,7 @@ class SuspendedStatement:
 
     def close(self, error: KotobaError | None = None) -> None:
         """Stop the statement. A later call of :meth:`next` raises ``error``."""
+        self._buffered.clear()
         self._end(error, failure=None)
 
     async def buffer(self) -> None:
@@ -101,12 +102,20 @@ class SuspendedStatement:
         while self._ended is None:
             part, part_bytes = await self._resume()
             self._buffered.append(part)
+            if part.memory is not None:
+                part.memory.owner = Owner(self._activity.tenant, self._drop_buffered)
             if (size := size + part_bytes) > most:
                 detail = (
                     f"a transaction cannot write while more than {most} bytes of an earlier "
                     "result are unread; consume or discard that result first"
                 )
                 raise TooLarge.beyond("query_bytes_max", most, detail)
+
+    def _drop_buffered(self) -> bool:
+        self._activity.preempt()
+        self.close()
+        self._ended = self._activity.error() if self._activity.reason else self._ended
+        return True
 
     def _suspend(self, deadline: float) -> None:
         loop = asyncio.get_running_loop()
@@ -134,7 +143,7 @@ class SuspendedStatement:
         self._elapsed_ms = part.elapsed_ms
         self._activity.rows += len(part.rows)
         if not table.has_more:
-            self.close()
+            self._end(None, failure=None)
             return part, table.size_bytes
         if self._ended is None:
             self._suspend(deadline)
