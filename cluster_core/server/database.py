@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Literal, Protocol
 
+from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
@@ -118,6 +119,7 @@ class Shared(Protocol):
     replica_tables: ReplicaTables
     divergences: Divergences
     credentials: CredentialTable
+    compatibility: Compatibility
     users: Users
     database_catalog: Databases
     comparison: ConsistencyChecker
