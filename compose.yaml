@@ -12,7 +12,7 @@ x-node: &node
   image: kotoba-db-cluster
   init: true  # lets a server stop even before it has installed its signal handlers
   restart: unless-stopped
-  stop_grace_period: 15s  # leader transfer takes a second or two
+  stop_grace_period: 45s  # for requests in flight; an idle server stops at once
   read_only: true  # except for the data volume
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

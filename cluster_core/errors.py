@@ -93,6 +93,7 @@ __all__ = [
     "StorageFull",
     "TargetFailed",
     "Terminated",
+    "TerminatedByShutdown",
     "TooLarge",
     "Unavailable",
     "Unreachable",
@@ -209,6 +210,10 @@ class Terminated(RequestError):
     code = "terminated"
     status = 409
     title = "The transaction was terminated"
+
+
+class TerminatedByShutdown(Terminated):
+    """Its server is stopping. Unless a batch has committed, another server may run it again."""
 
 
 class TooLarge(RequestError):

@@ -28,7 +28,7 @@ FILES: Final[dict[str, tuple[str, ...]]] = {
     "insecure": ("compose.yaml",),
     "secure": ("compose.yaml", "compose.secure.yaml"),
 }
-STOP_S: Final = 15
+STOP_S: Final = 45
 """The same as ``stop_grace_period``."""
 
 

@@ -19,6 +19,7 @@ from cluster_core.common.data_format import FORMAT_VERSION, OLDEST_READ
 from cluster_core.common.release import VERSION
 from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.daemon.drain import STOP_S_MAX
 from kotoba_server.settings import NodeSettings, child_environment
 from tests.documents import ROOT, typed_in
 from tests.machine import HOSTS, machine, wait_until_ready
@@ -42,6 +43,20 @@ def test_the_systemd_unit_uses_only_valid_settings() -> None:
     in_unit = re.findall(r"^Environment=(\w+)=", UNIT.read_text(), re.MULTILINE)
     known = {f"KOTOBA_{name.upper()}" for name in NodeSettings.model_fields}
     assert {*SETTINGS, *in_unit} <= known
+
+
+@pytest.mark.parametrize(
+    ("file", "setting", "pre_stop_s"),
+    [
+        ("systemd/kotoba.service", "TimeoutStopSec=", 0),
+        ("compose.yaml", "stop_grace_period: ", 0),
+        ("docs/operate/docker.md", "--stop-timeout ", 0),
+        ("helm/templates/statefulset.yaml", "terminationGracePeriodSeconds: ", 5),
+    ],
+)
+def test_no_recipe_kills_a_draining_server(file: str, setting: str, pre_stop_s: int) -> None:
+    (seconds,) = re.findall(rf"{setting}(\d+)", (ROOT / file).read_text())
+    assert int(seconds) > pre_stop_s + STOP_S_MAX
 
 
 @pytest.mark.slow

@@ -492,6 +492,8 @@ def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> R
         missing.append(f"the disk of this server {'is full' if state == 'full' else 'failed'}")
     if ahead_ms := node.clocks.own_ahead_ms:
         missing.append(f"the clock of this server is {ahead_ms / 1000:.1f} s ahead of its peers'")
+    if node.ready_servers.is_stopping:
+        missing.append("this server is stopping")
     if not node.credentials.is_current:
         missing.append("this server has not received the current API keys and users yet")
     if reachable * 10 < count * 9:

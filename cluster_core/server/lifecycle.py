@@ -247,6 +247,16 @@ class Lifecycle:
         else:
             self._begin(self._own.initial_cluster)
 
+    async def hand_over(self) -> None:
+        """Become unready and transfer the leaderships, as the first step of a stop."""
+        if self._node is not None:
+            await self._node.hand_over()
+
+    def abort_transactions(self) -> None:
+        """Roll back the Cypher transactions that have not begun to commit."""
+        if self._node is not None:
+            self._node.activity.local.terminate_for_shutdown()
+
     async def stop(self) -> None:
         """Transfer leaderships, finish the requests in flight, and close the store."""
         for task in (self._repairing, self._reopening, self._bootstrap_task, self._leaving):
@@ -255,8 +265,7 @@ class Lifecycle:
                 await asyncio.gather(task, return_exceptions=True)
         if self._ending is not None:
             await self._ending
-        if self._node is not None:
-            await self._node.hand_over()
+        await self.hand_over()
         self._bus.close()
         await self._transport.drain()
         if self._node is not None:

@@ -32,7 +32,7 @@ class ReadyServers:
         self._directory = directory
         self._is_ready = is_ready
         self._has_bolt = directory.place_of(rpc.node_id).bolt_address is not None
-        self._is_stopping = False
+        self.is_stopping = False
         self._announced = False
         self._looks = 0
         self._peers: dict[NodeId, bool] = {}
@@ -62,7 +62,7 @@ class ReadyServers:
 
     def withdraw(self) -> None:
         """Leave all routing tables, because this server is stopping."""
-        self._is_stopping = True
+        self.is_stopping = True
         self.look()
 
     def on_peer_up(self, peer: NodeId) -> None:
@@ -73,7 +73,7 @@ class ReadyServers:
         self._peers.pop(peer, None)
 
     def _own_state(self) -> bool:
-        return not self._is_stopping and self._is_ready()
+        return not self.is_stopping and self._is_ready()
 
     async def _serve(self, peer: NodeId, is_ready: bool) -> None:
         self._peers[peer] = is_ready

@@ -32,6 +32,7 @@ spec:
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ quote . }}
       {{- end }}
+      terminationGracePeriodSeconds: 60 # for preStop, and for the requests in flight
       topologySpreadConstraints:
         {{- range $key, $otherwise := dict "kubernetes.io/hostname" "DoNotSchedule" "topology.kubernetes.io/zone" "ScheduleAnyway" }}
         - topologyKey: {{ $key }}

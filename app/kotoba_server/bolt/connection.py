@@ -27,6 +27,7 @@ from kotoba_server.bolt.session import Session, State
 from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
+from kotoba_server.gateway.problems import Draining
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
 from kotoba_server.http.protocol import MeteredTransport
 
@@ -116,14 +117,24 @@ class BoltConnection(asyncio.Protocol):
     def shutdown(self) -> None:
         """Close after the current work. A transaction may finish, or its commit is in doubt."""
         self._is_stopping = True
-        if self._task not in self._server.tasks:
+        if self._task not in self._server.tasks and not self.transport.is_closing():
             self.transport.close()
+
+    def is_busy(self) -> bool:
+        return self._task in self._server.tasks or not self.transport.is_drained()
+
+    def abort_session(self) -> None:
+        """Answer the next message in advance, since a COMMIT without an answer is in doubt."""
+        is_idle = not self._is_answering and not self._waiting
+        if is_idle and self._handler and self._handler.session.state is State.TRANSACTION:
+            self._refused = Draining()
+            self._wake()
 
     # asyncio.Protocol
 
     def connection_made(self, transport: Any) -> None:
         self.transport = MeteredTransport(transport)
-        if not self._connections.has_slot():
+        if self._gateway.is_draining or not self._connections.has_slot():
             transport.abort()
             return
         self._server.connections.add(self)

@@ -22,6 +22,7 @@ from cluster_core.common.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen, KotobaError, StorageDamaged, StorageFailed
 from cluster_core.server.migration import migrate, needs_migration
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.daemon.drain import DRAIN_REQUEST, DRAINED, drain
 from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
 from kotoba_server.daemon.multi_process import check_folders, nodes_of
 from kotoba_server.daemon.process_memory import ProcessMemory
@@ -74,7 +75,7 @@ async def _serve_machine(settings: NodeSettings, nodes: list[NodeSettings]) -> N
     processes = Processes(nodes, stopped)
     _stop_on_signals(stopped, processes.kill)
     if settings.stop_on_stdin_eof:
-        await _stop_on_stdin_eof(stopped)
+        await _Stdin(stopped).watch()
     await processes.run()
 
 
@@ -140,8 +141,9 @@ def _loop_factory() -> Any:
 async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
     stopped = asyncio.Event()
     _stop_on_signals(stopped)
+    stdin = _Stdin(stopped)
     if settings.stop_on_stdin_eof:
-        await _stop_on_stdin_eof(stopped)
+        await stdin.watch()
     transport = _transport(settings, tls)
     try:
         bound = await transport.bind(settings.address)
@@ -166,8 +168,11 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
     try:
         await stopped.wait()
         _say("stopping: handing over leaderships, finishing requests in flight")
-    finally:
         tell_manager(state="STOPPING")
+        announcing.cancel()
+        await drain(cluster, cast("Gateway", transport.app), transport.client_server)
+        await stdin.wait_for_siblings()
+    finally:
         announcing.cancel()
         following.cancel()
         await cluster.stop()
@@ -305,16 +310,31 @@ def _stop_or_exit(stopped: asyncio.Event, number: int, last: Callable[[], None])
     stopped.set()
 
 
-class _StdinEnd(asyncio.Protocol):
+class _Stdin(asyncio.Protocol):
+    """The pipe from the parent process. Its end stops the server, as does a drain request."""
+
     def __init__(self, stopped: asyncio.Event) -> None:
         self._stopped = stopped
+        self._closed = asyncio.Event()
+        self._has_siblings = False
+
+    async def watch(self) -> None:
+        await asyncio.get_running_loop().connect_read_pipe(lambda: self, sys.stdin)
+
+    def data_received(self, data: bytes) -> None:
+        if data == DRAIN_REQUEST:
+            self._has_siblings = True
+            self._stopped.set()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._closed.set()
         self._stopped.set()
 
-
-async def _stop_on_stdin_eof(stopped: asyncio.Event) -> None:
-    await asyncio.get_running_loop().connect_read_pipe(lambda: _StdinEnd(stopped), sys.stdin)
+    async def wait_for_siblings(self) -> None:
+        """Wait until all servers of ``--processes`` have drained: their commits need a quorum."""
+        if self._has_siblings:
+            tell_manager(status=DRAINED)
+            await self._closed.wait()
 
 
 async def _announce(cluster: KotobaCluster, settings: NodeSettings) -> None:

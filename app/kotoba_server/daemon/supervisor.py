@@ -3,7 +3,7 @@
 It takes no part in requests. Each server holds a pipe from the supervisor and stops gracefully when
 the pipe closes, so none outlives it, even after SIGKILL. A server that exits is restarted while the
 others keep running. If one fails on its first start, all stop, because an operator is present to
-read the error.
+read the error. At a stop, the pipes close once all servers have drained.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from typing import Final, TextIO
 
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.dev_cluster import node_command, node_environment
+from kotoba_server.daemon.drain import DRAIN_REQUEST, DRAINED, STOP_S_MAX
 from kotoba_server.daemon.systemd import tell_manager
 from kotoba_server.settings import NodeSettings, variables_of
 
@@ -33,10 +34,6 @@ log = logging.getLogger("kotoba.processes")
 _PAUSE_S_MIN: Final = 0.5
 _PAUSE_S_MAX: Final = 30.0
 """The restart backoff doubles up to this, and resets once a server has run this long."""
-_STOP_S: Final = 30.0
-"""A server that has not stopped by then is killed. Half the timeout of
-``systemd/kotoba.service``.
-"""
 _CHUNK_BYTES: Final = 1 << 16
 
 
@@ -45,7 +42,7 @@ class Processes:
 
     def __init__(self, nodes: Sequence[NodeSettings], stopped: asyncio.Event) -> None:
         self._stopped = stopped
-        self._children = [_Child(node, stopped, self._report) for node in nodes]
+        self._children = [_Child(node, stopped, self._on_change) for node in nodes]
 
     async def run(self) -> None:
         """Return when all children have exited. Raises CommandFailed if one cannot start."""
@@ -57,7 +54,7 @@ class Processes:
             ]
             await self._stopped.wait()
             tell_manager(state="STOPPING")
-            await asyncio.wait(lives, timeout=_STOP_S)
+            await asyncio.wait(lives, timeout=STOP_S_MAX)
             self.kill()
             for outcome in await asyncio.gather(*lives, return_exceptions=True):
                 if outcome is not None:
@@ -76,10 +73,15 @@ class Processes:
             if child.is_ready and child.settings.tls_cert is not None:
                 child.send(signal.SIGHUP)
 
+    def _on_change(self) -> None:
+        if not self._stopped.is_set():
+            self._report()
+        elif all(child.is_drained for child in self._children):
+            for child in self._children:
+                child.close_stdin()
+
     def _report(self) -> None:
         """Notify systemd. The machine is ready when all its servers are."""
-        if self._stopped.is_set():
-            return
         said = {child.name: child.status for child in self._children}
         alike = set(said.values())
         status = alike.pop() if len(alike) == 1 else "; ".join(map(": ".join, said.items()))
@@ -117,6 +119,16 @@ class _Child:
             raise CommandFailed(f"{self.name} cannot be started: {error}") from None
         finally:
             self._stopped.set()
+            self._on_change()
+
+    @property
+    def is_drained(self) -> bool:
+        process = self._process
+        return process is None or process.returncode is not None or self.status == DRAINED
+
+    def close_stdin(self) -> None:
+        if self._process is not None and self._process.stdin is not None:
+            self._process.stdin.close()
 
     def send(self, number: signal.Signals) -> None:
         if self._process is not None:
@@ -161,13 +173,16 @@ class _Child:
         stdin = process.stdin
         assert stdin is not None
         stopping = asyncio.create_task(self._stopped.wait())
-        stopping.add_done_callback(lambda _: stdin.close())
+        stopping.add_done_callback(
+            lambda _: None if stdin.is_closing() else stdin.write(DRAIN_REQUEST)
+        )
         try:
             await asyncio.gather(
                 self._relay(process.stdout, sys.stdout), self._relay(process.stderr, sys.stderr)
             )
             return await process.wait()
         finally:
+            stdin.close()
             stopping.cancel()
 
     def _on_notification(self, heard: socket.socket) -> None:

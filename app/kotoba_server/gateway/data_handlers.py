@@ -60,6 +60,7 @@ from kotoba_server.gateway.parsing.requests import (
 )
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
+    Draining,
     HttpResponse,
     invalid,
 )
@@ -118,6 +119,7 @@ class DataHandlers:
         self.memory: Final = database.memory
         self._limits = database.config.limits
         self.transactions: Final = OpenTransactions(database)
+        self.is_draining = False
         self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)
         self._forward_default = forward_default
 
@@ -246,10 +248,13 @@ class DataHandlers:
         self, scope: Scope, receive: Receive, claim: Claim
     ) -> HttpResponse | StreamedResponse:
         headers = headers_of(scope)
+        is_new_work_refused = self.is_draining  # an upload that began earlier may finish
         request, parameters = await read_cypher_request(self._bodies, scope, receive, claim)
         accepted, time_slice = headers.get(b"accept", b""), self._bodies.time_slice()
         as_lines, as_arrow = NDJSON in accepted, ARROW in accepted
         if request.transaction is None:
+            if is_new_work_refused:
+                raise Draining
             streams = as_lines or as_arrow
             result = await self._auto_commit(scope, receive, request, parameters, streams=streams)
         else:
@@ -312,6 +317,8 @@ class DataHandlers:
 
     def begin(self, scope: Scope, timeout_ms: int | None) -> str:
         """Begin an explicit transaction, and return its id."""
+        if self.is_draining:
+            raise Draining
         with self._access.audit.noting_refusals(scope):
             return self.transactions.begin(
                 served_by(scope, self._database), client_of(scope), timeout_ms

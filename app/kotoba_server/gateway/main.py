@@ -47,6 +47,7 @@ from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
     ClientGone,
+    Draining,
     MethodNotAllowed,
     error_response,
     invalid_framework_request,
@@ -111,6 +112,8 @@ If the cluster has API keys, send yours as `Authorization: Bearer <key>`; browse
 METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
 _UNTRACED_PATHS: Final = ("/livez", "/readyz", "/readyz/caught-up", "/metrics", "/metrics/targets")
 """Monitoring systems poll these paths, so they are not traced."""
+_SERVED_WHILE_DRAINING: Final = ("/livez", "/readyz", "/metrics", "/v1/cypher")
+"""Path prefixes. The handlers of Cypher themselves refuse what is not part of a transaction."""
 
 
 def create_app(
@@ -286,6 +289,20 @@ class Gateway:
         nodes = PointReadHandler(self.database, (origins, access), metrics, self._admitted)
         self.prompt: Final = None if is_traced() else nodes.take
         """Lets the HTTP server serve a point read without creating a task."""
+        self._handlers: DataHandlers = api.state.handlers
+        self._in_flight = 0
+
+    @property
+    def is_draining(self) -> bool:
+        return self._handlers.is_draining
+
+    def refuse_new_work(self) -> None:
+        """Respond with 503 from now on, except to monitoring and to open transactions."""
+        self._handlers.is_draining = True
+
+    def is_busy(self) -> bool:
+        """Return True if an HTTP request or transaction is unfinished. WebSockets never finish."""
+        return self._in_flight > 0 or self._handlers.transactions.any_open()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         # Before the root path is removed: a proxy that blocks /internal/ would miss it there.
@@ -316,6 +333,8 @@ class Gateway:
             scope = {**scope, "path": DASHBOARD}
         try:
             self.origins.check(scope)
+            if self._handlers.is_draining and not scope["path"].startswith(_SERVED_WHILE_DRAINING):
+                raise Draining
             try:
                 self.access.admit(scope)
             except PasswordUnchecked:
@@ -336,12 +355,14 @@ class Gateway:
         send = self.access.audit.audited(scope, send)
         serve = self._serve_named if "served" in scope else self._serve
         OWNER.set(Owner(Tenant(database_of(scope), identity_of(scope).name)))
+        self._in_flight += 1
         try:
             if "request_id" in scope:
                 await with_id(serve, scope, receive, send)
             else:
                 await serve(scope, receive, send)
         finally:
+            self._in_flight -= 1
             self.access.leave(scope)
             release_body(scope)
 

@@ -61,6 +61,9 @@ class OpenTransactions:
         self._entries[transaction.id] = _Entry(transaction, client)
         return transaction.id
 
+    def any_open(self) -> bool:
+        return any(entry.transaction.is_open for entry in self._entries.values())
+
     @contextmanager
     def using(
         self, id: str, client: ClientInfo, used: Iterable[tuple[Privilege, str]] = ()

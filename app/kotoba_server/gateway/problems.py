@@ -46,6 +46,7 @@ from cluster_core.errors import (
     StorageFull,
     TargetFailed,
     Terminated,
+    TerminatedByShutdown,
     TooLarge,
     Unavailable,
 )
@@ -55,6 +56,7 @@ from kotoba_server.settings import NodeSettings, option_of
 __all__ = [
     "ERRORS_BY_CODE",
     "ClientGone",
+    "Draining",
     "Forbidden",
     "HttpResponse",
     "MethodNotAllowed",
@@ -146,6 +148,13 @@ ERRORS_BY_CODE: Final[dict[str, type[KotobaError]]] = {
 """The errors that clients can receive, by their documented codes."""
 
 
+class Draining(Unavailable):
+    """A stopping server refuses new work. The response closes its connection."""
+
+    def __init__(self, detail: str = "This server is stopping. Retry at another server") -> None:
+        super().__init__(detail)
+
+
 class ClientGone(Exception):
     """The client disconnected, so no response can be sent."""
 
@@ -166,6 +175,8 @@ def ascii_header(name: str, value: str) -> tuple[bytes, bytes]:
 
 def presentable(exception: BaseException, *, doing: str) -> KotobaError:
     """Return the error that a client may see for ``exception``. A bug is logged here, once."""
+    if isinstance(exception, TerminatedByShutdown) and not exception.extra.get("committed"):
+        return Draining()
     if isinstance(exception, KotobaError) and exception.code != InternalError.code:
         return exception
     error = InternalError("Internal error. Please report it with this id.", id=token_hex(8))
@@ -210,6 +221,8 @@ def problem_response(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpR
         own.append((b"retry-after", b"%d" % getattr(error, "retry_after_s", 1)))
     if isinstance(error, Unauthorized):
         own.append((b"www-authenticate", b'Bearer realm="kotoba"'))
+    if isinstance(error, Draining):
+        own.append((b"connection", b"close"))
     if isinstance(error, MethodNotAllowed):
         own.append(ascii_header("Allow", ", ".join(error.extra.get("allow", ()))))
     return HttpResponse(error.status, own, body)

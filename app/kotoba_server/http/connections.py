@@ -13,7 +13,14 @@ import socket
 from collections.abc import Collection, Iterator
 from typing import Any, Final, Protocol
 
-__all__ = ["HEAD_S_MAX", "Connections", "MinimumRate", "ServerRegistry", "TrackedConnection"]
+__all__ = [
+    "HEAD_S_MAX",
+    "Connections",
+    "MinimumRate",
+    "ServerRegistry",
+    "SessionConnection",
+    "TrackedConnection",
+]
 
 IDLE_S_MAX: Final = 75.0
 """Longer than any client keeps an idle connection, so that none is closed during a request."""
@@ -38,6 +45,19 @@ class TrackedConnection(Protocol):
 
     def is_late(self, now: float) -> bool:
         """Return True if the client has missed a deadline."""
+
+
+class SessionConnection(Protocol):
+    """A connection that holds its client's transaction, as one of Bolt does."""
+
+    def is_busy(self) -> bool:
+        """Return True if a request, a transaction or output is unfinished."""
+
+    def shutdown(self) -> None:
+        """Close as soon as it is not busy."""
+
+    def abort_session(self) -> None:
+        """Tell the client of an idle transaction that it is rolled back, and close."""
 
 
 class ServerRegistry(Protocol):

@@ -21,7 +21,12 @@ import uvicorn
 from cluster_core.common import descriptors
 from cluster_core.common.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen
-from kotoba_server.http.connections import HEAD_S_MAX, Connections, ServerRegistry
+from kotoba_server.http.connections import (
+    HEAD_S_MAX,
+    Connections,
+    ServerRegistry,
+    SessionConnection,
+)
 from kotoba_server.http.exchange import FastPath
 from kotoba_server.http.protocol import BoundedHttp, BoundedWebSocket
 from kotoba_server.settings import parse_address
@@ -33,8 +38,8 @@ Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 ASGIApp = Callable[[Scope, Receive, Send], Awaitable[None]]
 ProtocolFactory = Callable[[Connections, ServerRegistry], Any]
-"""Protocol factory for a port. The protocol is a ``TrackedConnection`` that has ``shutdown()`` and,
-like uvicorn's protocols, adds itself and its tasks to the registry.
+"""Protocol factory for a port. The protocol is a ``TrackedConnection`` and a ``SessionConnection``.
+Like uvicorn's protocols, it adds itself and its tasks to the registry.
 """
 
 MESSAGE_BYTES_MAX: Final = 4 << 10
@@ -42,7 +47,7 @@ MESSAGE_BYTES_MAX: Final = 4 << 10
 DRAIN_POLL_S: Final = 0.01
 
 GRACE_S: Final = 1
-"""Time that requests in flight get to finish when the server stops."""
+"""Time that requests in flight get when the ports close. A daemon has drained them before."""
 
 ACCEPTED_PER_TURN: Final = 64
 ACCEPT_AGAIN_S: Final = 0.1
@@ -87,6 +92,8 @@ class EmbeddedServer:
         self._ports: dict[str, tuple[list[socket.socket], ProtocolFactory]] = {}
         """Ports that are bound but not yet listening, by address."""
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
+        self._session_sockets: list[socket.socket] = []
+        """The sockets of the additional ports."""
 
     def set_fast_path(self, prompt: FastPath | None) -> None:
         """Set the fast-path handler, which sees simple requests on new connections first."""
@@ -101,6 +108,8 @@ class EmbeddedServer:
             raise CannotListen(f"address {address} is in use", address=address)
         sockets = await _bind(address)
         self._ports[address] = sockets, reception or self._server.receive_http
+        if reception is not None:
+            self._session_sockets += sockets
         return [opened.getsockname()[0] for opened in sockets]
 
     async def listen(self, address: str) -> None:
@@ -119,6 +128,36 @@ class EmbeddedServer:
             for bound, (sockets, reception) in ports.items()
             for one in sockets
         }
+
+    async def close_session_ports(self) -> None:
+        """Close the additional ports, and each of their connections once its work is done."""
+        await self._close_listeners(self._session_sockets)
+        for session in self._sessions():
+            session.shutdown()
+
+    def abort_sessions(self) -> None:
+        for session in self._sessions():
+            session.abort_session()
+
+    def is_busy(self) -> bool:
+        """Return True if a session is busy, or a client is still reading an HTTP response."""
+        connections: set[Any] = self._server.server_state.connections
+        transports: list[Any] = [
+            connection.transport
+            for connection in connections
+            if isinstance(connection, BoundedHttp)
+        ]
+        return any(session.is_busy() for session in self._sessions()) or not all(
+            transport.is_drained() for transport in transports
+        )
+
+    def _sessions(self) -> list[SessionConnection]:
+        connections: set[Any] = self._server.server_state.connections
+        return [
+            connection
+            for connection in connections
+            if not isinstance(connection, BoundedHttp | BoundedWebSocket)
+        ]
 
     async def drain(self, streams: Callable[[], int]) -> None:
         """Refuse new requests, and wait at most :data:`GRACE_S` for those in flight.
@@ -160,13 +199,16 @@ class EmbeddedServer:
             connection.transport.abort()
 
     async def _stop_accepting(self) -> None:
-        listeners, self._listeners = self._listeners, {}
+        await self._close_listeners(list(self._listeners))
+        await self._server.abort_connecting()
+
+    async def _close_listeners(self, sockets: list[socket.socket]) -> None:
+        listeners = {key: self._listeners.pop(key) for key in sockets if key in self._listeners}
         for accepting in listeners.values():
             accepting.cancel()
         await asyncio.gather(*listeners.values(), return_exceptions=True)
         for listener in listeners:
             listener.close()
-        await self._server.abort_connecting()
 
 
 class _Server(uvicorn.Server):

@@ -155,6 +155,12 @@ class HttpTransport:
         assert self._public is not None
         return await self._public.bind(address, reception)
 
+    @property
+    def client_server(self) -> EmbeddedServer:
+        """The server of the client ports. Call :meth:`bind` first."""
+        assert self._public is not None
+        return self._public
+
     # ports.Transport
 
     async def listen(self, address: str, receiver: Receiver) -> None:

@@ -35,7 +35,13 @@ from cluster_core.common.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.common.types import NodeId
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Terminated
+from cluster_core.errors import (
+    KotobaError,
+    NoLeader,
+    OutcomeUnknown,
+    Terminated,
+    TerminatedByShutdown,
+)
 from cluster_core.files.locations import URL_CHARACTERS_MAX, name_of
 
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
@@ -50,6 +56,7 @@ VALUE_CHARACTERS_MAX: Final = 100
 VALUES_MAX: Final = 20
 """Reported entries of the parameters, and of the metadata."""
 _PREEMPTED: Final = "because another user or database needed its memory"
+_SHUTDOWN: Final = "because its server is stopping"
 _URL: Final = re.compile(r"""(?<=')\w{1,10}://(?:[^'\\]|\\.)*|(?<=")\w{1,10}://(?:[^"\\]|\\.)*""")
 
 
@@ -93,6 +100,10 @@ class ActivityRegistry:
         for activity in list(self.running.values()):
             if activity.database == database:
                 activity.terminate(reason)
+
+    def terminate_for_shutdown(self) -> None:
+        for activity in list(self.running.values()):
+            activity.terminate(_SHUTDOWN)
 
     def terminate_revoked(self, principals: Principals) -> None:
         """Terminate the transactions whose credentials or used privileges have been revoked."""
@@ -239,7 +250,9 @@ class Activity:
     def error(self) -> KotobaError:
         if self.reason is _PREEMPTED and self._is_repeatable():
             return preempted()
-        return Terminated(f"the transaction was terminated {self.reason}")
+        may_retry = self.reason is _SHUTDOWN and not (self.graph_additions or self.journal)
+        kind = TerminatedByShutdown if may_retry else Terminated
+        return kind(f"the transaction was terminated {self.reason}")
 
     def require_alive(self) -> None:
         if self.reason is not None:

@@ -56,6 +56,8 @@ from cluster_core.errors import (
     RequestError,
     RetryError,
     Terminated,
+    TerminatedByShutdown,
+    Unavailable,
 )
 from cluster_core.graph.model.values import encode_message, invalid
 from cluster_core.graph.requests.fingerprints import request_name
@@ -257,6 +259,8 @@ class Statements:
         except (RefusedBefore, IdempotencyKeyReused):
             raise
         except RequestError as error:
+            if isinstance(error, TerminatedByShutdown) and not is_batched:
+                raise Unavailable(error.detail) from None  # not stored, so that a retry can run
             fields = error.fields()
             if isinstance(error, Terminated):
                 if attempts.activity.client.is_gone and not is_batched:
