@@ -1,8 +1,16 @@
 # See docs/operate/kubernetes.md.
 
+# These name the objects: <release>-<nameOverride>, or <fullnameOverride>. They are fixed after the installation.
+nameOverride: ""
+fullnameOverride: ""
+
+# The pods mount their volumes, but run no server. For `kotoba-cluster recover`.
+maintenance: false
+
 image:
   repository: "" # required, because no image is published
   tag: "" # default: the chart's appVersion
+  pullPolicy: ""
   pullSecrets: [] # names of Secrets
 
 # The number of servers. Raising it adds servers; lowering it first moves their data to the others.
@@ -50,6 +58,18 @@ monitoring:
   labels: {} # those by which your Prometheus selects both objects
 
 serviceAccountName: ""
+priorityClassName: ""
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
+affinity: {}
+
+# Each of these replaces its default. On OpenShift, which assigns the user, set podSecurityContext.runAsNonRoot=true.
+podSecurityContext: {} # default: user and group 1000, and the runtime's seccomp profile
+securityContext: {} # default: no privileges, and a read-only root
+topologySpreadConstraints: [] # default: over hosts and zones
+
+# Such as a shared folder for KOTOBA_IMPORT_DIR or KOTOBA_BACKUP_TARGETS.
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,9 +1,9 @@
 {{- /* Refuses values that would lose data, split the cluster, or silently have no effect. */}}
-{{- $name := .Release.Name }}
+{{- $name := include "kotoba.name" . }}
 {{- $namespace := .Release.Namespace }}
 
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$" $name) }}
-  {{- fail "the release needs a name of at most 40 letters, digits and hyphens that starts with a letter" }}
+  {{- fail (printf "the name %s must have at most 40 letters, digits and hyphens, and start with a letter: rename the release, or set fullnameOverride" $name) }}
 {{- end }}
 
 {{- /* With a connection to the cluster, even an empty list has fields. */}}
@@ -20,6 +20,15 @@
 {{- end }}
 {{- $servers := lookup "apps/v1" "StatefulSet" $namespace $name }}
 
+{{- if and .Release.IsUpgrade (not $servers) }}
+  {{- range uniq $owners }}
+    {{- $annotations := dig "metadata" "annotations" dict (lookup "apps/v1" "StatefulSet" $namespace .) }}
+    {{- if and (eq (get $annotations "meta.helm.sh/release-name") $.Release.Name) (eq (dig "kotoba/chart" $.Chart.Name $annotations) $.Chart.Name) }}
+      {{- fail (printf "this would replace the cluster %s with an empty one named %s: set fullnameOverride=%s" . $name .) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- if has $name $owners }}
   {{- if not (or .Values.auth.existingSecret (lookup "v1" "Secret" $namespace (print $name "-auth"))) }}
     {{- fail "the volumes hold a cluster that would ignore a newly generated password: name a Secret with its credentials in auth.existingSecret" }}
@@ -33,6 +42,8 @@
     {{- if lt (int $.Values.replicas) (int .replicas) }}
       {{- if not $servers }}
         {{- fail (printf "the volumes hold a cluster of %s servers: start it with replicas=%s, then scale down" .replicas .replicas) }}
+      {{- else if $.Values.maintenance }}
+        {{- fail "servers cannot hand over their data in maintenance mode: end it, then scale down" }}
       {{- else if lt (int $.Values.replicas) (int .replicationFactor) }}
         {{- fail (printf "replicas cannot fall below the replication factor of %s" .replicationFactor) }}
       {{- end }}

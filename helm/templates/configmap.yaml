@@ -3,12 +3,12 @@
 # because scaling would then restart every server.
 {{- $peers := list }}
 {{- range until (int .Values.replicas) }}
-  {{- $peers = append $peers (printf "%s-%d.%s:7080" $.Release.Name . (include "kotoba.domain" $)) }}
+  {{- $peers = append $peers (printf "%s-%d.%s:7080" (include "kotoba.name" $) . (include "kotoba.domain" $)) }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "kotoba.name" . }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep # it describes the volumes, which stay too

@@ -3,7 +3,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "kotoba.name" . }}
   labels: {{ toJson $labels }}
 spec:
   selector:
@@ -12,7 +12,7 @@ spec:
     - port: https
       scheme: https
       tlsConfig:
-        serverName: {{ .Release.Name }}.{{ .Release.Namespace }}.svc
+        serverName: {{ include "kotoba.name" . }}.{{ .Release.Namespace }}.svc
         ca:
           secret: {name: {{ include "kotoba.tlsSecret" . }}, key: ca.crt}
       authorization:
@@ -26,7 +26,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "kotoba.name" . }}
   labels: {{ toJson $labels }}
 spec: {{- required "alerts.yml must link to monitoring/alerts.yml" (.Files.Get "alerts.yml" | fromYaml).groups | dict "groups" | toYaml | nindent 2 }}
 {{- end }}

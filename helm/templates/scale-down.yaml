@@ -1,11 +1,11 @@
 {{- $urls := list }}
 {{- range until (min .Values.replicas 3 | int) }}
-  {{- $urls = append $urls (printf "https://%s-%d.%s:8080" $.Release.Name . (include "kotoba.domain" $)) }}
+  {{- $urls = append $urls (printf "https://%s-%d.%s:8080" (include "kotoba.name" $) . (include "kotoba.domain" $)) }}
 {{- end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-scale-down
+  name: {{ include "kotoba.name" . }}-scale-down
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -40,10 +40,10 @@ spec:
             - {name: tls, mountPath: /tls, readOnly: true}
           env:
             - name: CURRENT
-              valueFrom: {configMapKeyRef: {name: {{ .Release.Name }}, key: replicas, optional: true}}
+              valueFrom: {configMapKeyRef: {name: {{ include "kotoba.name" . }}, key: replicas, optional: true}}
             - {name: WANTED, value: {{ quote .Values.replicas }}}
             - {name: REPLICATION_FACTOR, value: {{ quote .Values.replicationFactor }}}
-            - {name: RELEASE, value: {{ quote .Release.Name }}}
+            - {name: RELEASE, value: {{ quote (include "kotoba.name" .) }}}
             - {name: KOTOBA_URL, value: {{ join "," $urls | quote }}}
             - {name: KOTOBA_KEY_FILE, value: /auth/admin-key}
             - {name: KOTOBA_TLS_CA, value: /tls/ca.crt}

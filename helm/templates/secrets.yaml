@@ -23,9 +23,9 @@ data: {{ (lookup "v1" "Secret" .Release.Namespace $name).data | default $new | t
   {{- if $data }}
     {{- $authority = buildCustomCert (get $data "ca.crt") (get $data "ca.key") }}
   {{- else }}
-    {{- $authority = genCA (print "kotoba authority of " .Release.Name) 3650 }}
+    {{- $authority = genCA (print "kotoba authority of " (include "kotoba.name" .)) 3650 }}
   {{- end }}
-  {{- $issued := genSignedCert .Release.Name (list "127.0.0.1") (splitList "," $hosts | compact) 365 $authority }}
+  {{- $issued := genSignedCert (include "kotoba.name" .) (list "127.0.0.1") (splitList "," $hosts | compact) 365 $authority }}
   {{- $data = dict "ca.crt" (b64enc $authority.Cert) "ca.key" (b64enc $authority.Key) "tls.crt" (b64enc $issued.Cert) "tls.key" (b64enc $issued.Key) }}
 {{- end }}
 ---

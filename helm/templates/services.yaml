@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-servers
+  name: {{ include "kotoba.name" . }}-servers
   labels: {{- include "kotoba.selector" . | nindent 4 }}
 spec:
   clusterIP: None
@@ -14,7 +14,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "kotoba.name" . }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations: {{ toJson .Values.service.annotations }}
 spec:

@@ -2,13 +2,14 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "kotoba.name" . }}
   labels: {{- include "kotoba.selector" . | nindent 4 }}
   annotations:
     kotoba/storage: {{ toJson .Values.storage | quote }} # for checks.yaml
+    kotoba/chart: {{ quote .Chart.Name }} # the alias of a dependency
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-servers
+  serviceName: {{ include "kotoba.name" . }}-servers
   podManagementPolicy: Parallel # no server is ready before the others have started
   selector:
     matchLabels: {{- include "kotoba.selector" . | nindent 6 }}
@@ -26,6 +27,9 @@ spec:
   template:
     metadata:
       labels: {{- include "kotoba.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "kotoba.pod" . | nindent 6 }}
@@ -33,7 +37,13 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       terminationGracePeriodSeconds: 60 # for preStop, and for the requests in flight
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       topologySpreadConstraints:
+        {{- with .Values.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         {{- range $key, $otherwise := dict "kubernetes.io/hostname" "DoNotSchedule" "topology.kubernetes.io/zone" "ScheduleAnyway" }}
         - topologyKey: {{ $key }}
           whenUnsatisfiable: {{ $otherwise }}
@@ -41,6 +51,7 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{- include "kotoba.selector" $ | nindent 14 }}
+        {{- end }}
         {{- end }}
       volumes:
         - name: auth
@@ -54,6 +65,9 @@ spec:
               - {key: ca.crt, path: ca.crt}
               - {key: tls.crt, path: tls.crt}
               - {key: tls.key, path: tls.key}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       containers:
         - name: server
           {{- include "kotoba.container" . | nindent 10 }}
@@ -66,6 +80,12 @@ spec:
             - {name: data, mountPath: /data}
             - {name: auth, mountPath: /auth, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- if .Values.maintenance }}
+          command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
+          {{- else }}
           startupProbe: # the conversion of an old data folder may take hours
             httpGet: {scheme: HTTPS, port: https, path: /livez}
             periodSeconds: 2
@@ -79,6 +99,7 @@ spec:
             httpGet: {scheme: HTTPS, port: https, path: /readyz/caught-up}
             periodSeconds: 2
             timeoutSeconds: 5
+          {{- end }}
           lifecycle:
             preStop: # serves until the Service has stopped sending connections
               sleep: {seconds: 5}
@@ -95,7 +116,7 @@ spec:
               valueFrom: {resourceFieldRef: {resource: limits.memory}}
             {{- range list "peers" "partitionCount" "replicationFactor" }}
             - name: KOTOBA_{{ snakecase . | upper }}
-              valueFrom: {configMapKeyRef: {name: {{ $.Release.Name }}, key: {{ . }}}}
+              valueFrom: {configMapKeyRef: {name: {{ include "kotoba.name" $ }}, key: {{ . }}}}
             {{- end }}
             - name: PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "kotoba.authSecret" . }}, key: password}}

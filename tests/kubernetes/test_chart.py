@@ -39,7 +39,7 @@ def rendered(namespace, options=""):
 
 def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
     values = {
-        "image": {"tag": "1", "pullSecrets": ["registry"]},
+        "image": {"tag": "1", "pullPolicy": "Always", "pullSecrets": ["registry"]},
         "storage": {"size": "1024Gi", "className": "ssd"},
         "service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "externalHost": "g.example"},
         "env": {"KOTOBA_HISTORY_RETENTION_MS": 604_800_000, "KOTOBA_LOG_FORMAT": "json"},
@@ -48,7 +48,18 @@ def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
         "podAnnotations": {"a": "b"},
         "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"key": "database", "operator": "Exists"}],
+        "priorityClassName": "database",
+        "podLabels": {"azure.workload.identity/use": "true"},
+        "podSecurityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
+        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+        "affinity": {"podAntiAffinity": {}},
+        "topologySpreadConstraints": [
+            {"topologyKey": "rack", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+        ],
+        "extraVolumes": [{"name": "import", "emptyDir": {}}],
+        "extraVolumeMounts": [{"name": "import", "mountPath": "/import"}],
     }
+    namespace.plane.create("/apis/scheduling.k8s.io/v1/priorityclasses", "database", value=1)
     (namespace.folder / "values.json").write_text(json.dumps(values))
     namespace.do(f"helm lint --strict ./helm {IMAGE} {OWN_SECRETS} --values values.json")
     install(namespace, "--values values.json")
@@ -57,7 +68,15 @@ def test_every_value_gives_valid_objects_of_the_restricted_profile(namespace):
     namespace.do("helm get hooks graph | kubectl create --warnings-as-errors --dry-run=server -f -")
     assert "PodSecurity" in namespace.refusal("kubectl run plain --image=registry.example/kotoba")
 
-    (container,) = namespace.find("pods/graph-0")["spec"]["containers"]
+    pod = namespace.find("pods/graph-0")
+    (container,) = pod["spec"]["containers"]
+    assert values["podLabels"].items() < pod["metadata"]["labels"].items()
+    for name in ("priorityClassName", "affinity", "topologySpreadConstraints"):
+        assert pod["spec"][name] == values[name]
+    assert pod["spec"]["securityContext"] == values["podSecurityContext"]
+    assert container["securityContext"] == values["securityContext"]
+    assert container["volumeMounts"][-1:] == values["extraVolumeMounts"]
+    assert container["imagePullPolicy"] == "Always"
     variables = {entry["name"]: entry.get("value") for entry in container["env"]}
     assert variables["KOTOBA_HISTORY_RETENTION_MS"] == "604800000"
     settings = {f"KOTOBA_{name.upper()}" for name in NodeSettings.model_fields}
@@ -110,11 +129,44 @@ def test_the_alerts_are_those_of_the_monitoring_folder(namespace):
     assert objects["PrometheusRule"]["spec"] == alerts
 
 
+def application_chart(namespace):
+    """Create the chart ``shop``, which depends on ours, and return its arguments for helm."""
+    namespace.do("helm create shop && cp -rL helm shop/charts/kotoba")
+    with (namespace.folder / "shop/Chart.yaml").open("a") as chart:
+        chart.write("dependencies: [{name: kotoba, version: '*', condition: kotoba.enabled}]")
+    return "shop ./shop --set kotoba.image.repository=registry.example/kotoba"
+
+
+def test_a_dependency_shares_no_name_with_its_parent(namespace):
+    shop = application_chart(namespace)
+    assert "kotoba" not in namespace.do(f"helm template {shop} --set kotoba.enabled=false")
+    namespace.do(f"helm install {shop}")
+    services = namespace.uids("services")
+    assert services.keys() == {"shop", "shop-kotoba", "shop-kotoba-servers"}
+    namespace.do(f"helm upgrade {shop} --no-hooks --set kotoba.enabled=true")
+    assert namespace.uids("services") == services
+
+
+def test_a_dependency_that_has_the_name_of_its_release_keeps_it(namespace):
+    shop = f"{application_chart(namespace)} --set fullnameOverride=web"
+    namespace.do(f"helm install {shop} --set kotoba.fullnameOverride=shop")
+    services = namespace.uids("services")
+    namespace.do(f"helm upgrade {shop} --no-hooks --set kotoba.enabled=true")
+    assert namespace.uids("services") == services
+
+    offline = f"helm template {shop} {OWN_SECRETS.replace('--set ', '--set kotoba.')}"
+    assert "serviceName: shop-servers" in namespace.do(offline)
+    assert "serviceName: shop-kotoba-servers" in namespace.do(f"{offline},kotoba.enabled=true")
+
+
 def test_harmful_changes_are_refused(namespace):
     assert "no image is published" in namespace.refusal("helm install graph ./helm")
     install(namespace, "--set replicas=5", pods=5)
     for change, reason in {
         "replicas=2": "cannot fall below the replication factor of 3",
+        "replicas=4,maintenance=true": "end it, then scale down",
+        "fullnameOverride=other": "set fullnameOverride=graph",
+        "nameOverride=other": "set fullnameOverride=graph",
         "replicas=0": "/replicas",
         "replica=3": "'replica' not allowed",
         "partitionCount=6": "partitionCount is fixed at 64",

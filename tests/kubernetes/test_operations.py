@@ -74,7 +74,7 @@ class Release:
         self.is_outside = False
         self.acknowledged, self.failures = [], []
         self.untyped = set(typed_in(DOCUMENT))
-        self._turns = itertools.count()
+        self._turns, self._numbers = itertools.count(), itertools.count()
 
     def commands(self, section):
         commands = typed_in(DOCUMENT, under=section)
@@ -116,7 +116,7 @@ class Release:
 
         def write():
             with self.driver(self.service) as driver:
-                for number in itertools.count():
+                for number in self._numbers:
                     if stop.wait(0.1):  # paces the writes
                         return
                     try:
@@ -314,7 +314,23 @@ def test_no_acknowledged_write_is_lost_in_any_operation(release):
     release.do(delete)
     for kind in ("persistentvolumeclaims", "configmaps"):
         assert not release.namespace.uids(kind)
-    assert not release.untyped
+    assert release.untyped == set(typed_in(DOCUMENT, under="Disaster recovery"))
+
+
+def test_the_last_volume_is_recovered_in_maintenance_mode(release):
+    install(release)
+    with release.load():
+        release.check(3)
+    release.check_data(release.service)
+    before = release.get("graph-0", "/v1/status")["cluster_id"]
+    release.do("kubectl delete pvc data-graph-{1,2} --wait=false; kubectl delete pod graph-{1,2}")
+    function, *commands = release.commands("Disaster recovery")
+    release.namespace.functions += f"\n{function}"
+    for command in commands:
+        release.do(command)
+    with release.load():
+        release.check(3)
+    assert release.get("graph-0", "/v1/status")["cluster_id"] != before
 
 
 def own_secrets(release):
