@@ -65,6 +65,7 @@ from cluster_core.topology.placement.table import GroupTable
 __all__ = [
     "ServerView",
     "absolute_partition",
+    "availability_of",
     "catch_up_of",
     "cautions_of",
     "distribution_of",
@@ -472,6 +473,37 @@ def _redundancy_reasons(node: Server, groups: Collection[GroupId]) -> list[str]:
 
 def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> ReadyStatus:
     """Only the partitions of one database count, by default those of ``neo4j``."""
+    return _readiness(cluster, database, ())
+
+
+def availability_of(cluster: ServerView) -> ReadyStatus:
+    """Return readiness apart from the partitions that no server can serve."""
+    node = cluster.founded
+    groups = () if node is None else node.database_catalog.default.partitions.groups
+    return _readiness(cluster, None, () if node is None else _without_quorum(node, groups))
+
+
+def _without_quorum(node: Server, groups: Iterable[GroupId]) -> set[GroupId]:
+    """Return the groups that have lost half their voters. A server that is cut off cannot tell."""
+    if not _is_reachable(node, node.router.leader(META_GROUP)):
+        return set()
+    working = {
+        server
+        for server in node.member_directory.members.present
+        if node.liveness.state(server) == "active" and node.storage.has_replicas(server)
+    }
+    leaderless = (group for group in groups if not _is_reachable(node, _leader_of(node, group)))
+    voters = {group: node.tables[group].voter_nodes for group in leaderless}
+    return {
+        group
+        for group, servers in voters.items()
+        if 2 * len(working.intersection(servers)) <= len(servers)
+    }
+
+
+def _readiness(
+    cluster: ServerView, database: DatabaseInfo | None, excused: Collection[GroupId]
+) -> ReadyStatus:
     node = cluster.founded
     storage_ok = cluster.storage_state == "ok"
     if node is None:
@@ -496,7 +528,7 @@ def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> R
         missing.append("this server is stopping")
     if not node.credentials.is_current:
         missing.append("this server has not received the current API keys and users yet")
-    if reachable * 10 < count * 9:
+    if (reachable + len(excused)) * 10 < count * 9:
         missing.append(f"{count - reachable} of {count} partitions have no leader within reach")
     return ReadyStatus(
         is_ready=not missing,
@@ -511,12 +543,16 @@ def readiness_of(cluster: ServerView, database: DatabaseInfo | None = None) -> R
 def catch_up_of(cluster: ServerView) -> ReadyStatus:
     """Return readiness that also requires this server to have caught up once since its start.
 
-    Only then may a rolling restart stop the next server. Later lag does not count, because load or
-    the failure of a peer would take every server out of a load balancer.
+    Only then may a rolling restart stop the next server. Later lag and leaderless partitions do not
+    count, because load or one failed database would take every server out of a load balancer.
     """
-    ready, node = readiness_of(cluster), cluster.founded
-    if node is None or node.has_caught_up:
+    ready, node = availability_of(cluster), cluster.founded
+    if node is None:
         return ready
+    if node.has_caught_up:
+        is_connected = _is_reachable(node, node.router.leader(META_GROUP))
+        groups = node.database_catalog.default.partitions.groups
+        return _readiness(cluster, None, groups) if is_connected else ready
     missing = [*ready.missing, *_arrears(node)]
     node.has_caught_up = not missing
     return msgspec.structs.replace(ready, is_ready=not missing, missing=missing)
@@ -524,7 +560,9 @@ def catch_up_of(cluster: ServerView) -> ReadyStatus:
 
 def _arrears(node: Server) -> list[str]:
     """Describe the data that this server has yet to receive, in all databases."""
-    found = redundancy_of(node, groups_of(node))
+    groups = groups_of(node)
+    lost = _without_quorum(node, groups)
+    found = redundancy_of(node, [group for group in groups if group not in lost])
     if found.is_stale:
         return ["this server is catching up on the member list and the partition table"]
     if found.catching_up:

@@ -65,7 +65,7 @@ from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.bootstrap import JOIN, admit, enter
 from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
-from cluster_core.server.health import ServerView, readiness_of
+from cluster_core.server.health import ServerView, availability_of
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.server.migration import migrate
 from cluster_core.server.repair import REPLACE, StoreRepair
@@ -475,7 +475,7 @@ class Lifecycle:
             storage_was_full=self._was_full,
             first_number=first_number,
             on_removed=self._leave,
-            is_ready=lambda: readiness_of(self.observed).is_ready,
+            is_ready=lambda: availability_of(self.observed).is_ready,
             http_get=self._http_get,
             settings=self._settings,
             search_runtime=self.search_runtime,

@@ -23,7 +23,7 @@ _READY: Final = Method("ready", bool, EMPTY, timeless=True)
 
 
 class ReadyServers:
-    """Exchanges readiness with the peers. ``is_ready()`` is this server's ``/readyz``."""
+    """Exchanges readiness with the peers. ``is_ready()`` is this server's own."""
 
     def __init__(
         self, rpc: PeerRpc, directory: MemberDirectory, is_ready: Callable[[], bool]

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.server.health import catch_up_of, readiness_of
+from cluster_core.server.health import availability_of, catch_up_of, readiness_of
 from cluster_core.server.redundancy import BEHIND_MS
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import SimNode, World, play
@@ -17,6 +17,7 @@ from tests.simulation.schedules.steps import (
     at_home,
     leading,
     replica_of,
+    set_links,
     settle,
     silence,
     update,
@@ -62,7 +63,7 @@ async def restart_behind(world: World) -> None:
     silenced.add(group)  # later lag does not count
     await update(leading(world, group)[0], vertex, n=2)
     await asyncio.sleep(6.0)
-    assert catch_up_of(late.cluster.observed) == readiness_of(late.cluster.observed)
+    assert has_caught_up(late)
 
 
 def test_a_restarted_server_has_caught_up_only_with_the_writes_that_it_missed() -> None:
@@ -105,6 +106,33 @@ async def restart_only_a_majority(world: World) -> None:
 
 def test_a_majority_catches_up_while_a_server_stays_down() -> None:
     play(0, restart_only_a_majority, config=IDLE)
+
+
+async def lose_the_quorum_of_a_partition(world: World) -> None:
+    await settle(world, AT_HOME_S)
+    assert all(map(has_caught_up, world.nodes))
+    voters = world.nodes[0].cluster.node.tables[1].voter_nodes
+    last, *lost = (node for node in world.nodes if node.cluster.node.node_id in voters)
+    others = [node for node in world.nodes if node is not last and node not in lost]
+    for node in lost:
+        await node.crash()
+    await asyncio.sleep(6.0)
+    for node in (last, *others):
+        assert not readiness_of(node.cluster.observed).is_ready
+        assert availability_of(node.cluster.observed).is_ready
+        assert has_caught_up(node)
+
+    await last.crash()
+    last.start()
+    await world.until(lambda: has_caught_up(last), 30.0, "caught up")
+    set_links(world, last, *others, cut=True)
+    await asyncio.sleep(6.0)
+    assert not has_caught_up(last)
+    assert not availability_of(last.cluster.observed).is_ready
+
+
+def test_a_database_without_a_quorum_takes_no_connected_server_out_of_service() -> None:
+    play(0, lose_the_quorum_of_a_partition, nodes=5, config=IDLE)
 
 
 def votes_everywhere(world: World, node: SimNode) -> bool:
