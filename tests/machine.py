@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shlex
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,7 +18,15 @@ from typing import Final
 from tests.documents import Shell
 from tests.prerequisites import missing
 
-__all__ = ["ADD_HOSTS", "HOSTS", "KEEP_NETWORK", "machine", "online", "wait_until_ready"]
+__all__ = [
+    "ADD_HOSTS",
+    "HOSTS",
+    "KEEP_NETWORK",
+    "connect_driver",
+    "machine",
+    "online",
+    "wait_until_ready",
+]
 
 HOSTS: Final = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
 ADD_HOSTS: Final = " && ".join(f"ip address add {host} dev lo" for host in HOSTS)
@@ -58,6 +67,16 @@ def machine(folder: Path, **settings: object) -> Iterator[Shell]:
 def online(command: str) -> str:
     """Wrap ``command`` to use the test's network, since the isolated one reaches no registry."""
     return f"nsenter --net=/proc/self/fd/9 bash -c {shlex.quote(command)}"
+
+
+def connect_driver(shell: Shell, address: str, python: str = sys.executable) -> None:
+    """Check that a routing driver can read with ``certs/ca.crt`` and ``admin.key``."""
+    program = (
+        "import neo4j; key = open('admin.key').read().strip(); "
+        f"driver = neo4j.GraphDatabase.driver('neo4j+s://{address}', auth=('admin', key)); "
+        "assert driver.execute_query('MATCH (n) RETURN count(n)').records; driver.close()"
+    )
+    shell.do(f"SSL_CERT_FILE=certs/ca.crt {shlex.join([python, '-c', program])}")
 
 
 def wait_until_ready(shell: Shell, *addresses: str) -> None:

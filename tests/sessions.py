@@ -9,13 +9,23 @@ from pathlib import Path
 from typing import Final
 
 import httpx
+import neo4j
 
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from tests.documents import COMMAND_S, Command, Shell, blocks_of, commands_of, matches
 
-__all__ = ["START", "check", "play", "ports_for", "session_of", "wait_until_ready"]
+__all__ = [
+    "START",
+    "check",
+    "connect_driver",
+    "play",
+    "ports_for",
+    "session_of",
+    "wait_until_ready",
+]
 
 START: Final = "kotoba-cluster --node-id"
+_BOLT_PORTS: Final = {8080 + offset: 7687 + offset for offset in range(4)}
 _CLUSTER_STATE: Final = re.compile(
     r"^kotoba (--url \S+ )?(status|members|rebalance|issues)$"
     r"|/v1/(status|health|issues|members|rebalance|partitions|distribution)|/readyz"
@@ -25,7 +35,8 @@ _CLUSTER_STATE: Final = re.compile(
 
 
 def ports_for(*shown: int) -> dict[int, int]:
-    """Map each documented port to a free one."""
+    """Map each documented port to a free one, and with an HTTP port its server's Bolt port."""
+    shown = (*shown, *(_BOLT_PORTS[port] for port in shown if port in _BOLT_PORTS))
     return dict(zip(shown, free_ports(len(shown)), strict=True))
 
 
@@ -57,6 +68,12 @@ def check(command: Command, shell: Shell) -> None:
     else:
         output = shell.run(command.text)
     assert matches(output, command.shown), f"{command.text}\n{output}\nshown:\n{command.shown}"
+
+
+def connect_driver(shell: Shell, port: int = 7687, auth: tuple[str, str] | None = None) -> None:
+    """Check that a routing driver can read at a documented Bolt port."""
+    with neo4j.GraphDatabase.driver(f"neo4j://{HOST}:{shell.ports[port]}", auth=auth) as driver:
+        assert driver.execute_query("MATCH (n) RETURN count(n)", routing_="r").records
 
 
 def wait_until_ready(ports: Iterable[int]) -> None:

@@ -22,7 +22,7 @@ from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.daemon.drain import STOP_S_MAX
 from kotoba_server.settings import NodeSettings, child_environment
 from tests.documents import ROOT, typed_in
-from tests.machine import HOSTS, machine, wait_until_ready
+from tests.machine import HOSTS, connect_driver, machine, wait_until_ready
 from tests.prerequisites import require
 
 UNIT: Final = ROOT / "systemd/kotoba.service"
@@ -119,3 +119,4 @@ def test_three_machines_of_many_cores_are_one_cluster(tmp_path: Path) -> None:
         client = "kotoba --url=https://10.0.0.3:8081 --tls-ca=certs/ca.crt --key-file=admin.key"
         shell.do_until(f"{client} members", "6 servers, all well")
         shell.do("test -d /var/lib/kotoba/db1-2")
+        connect_driver(shell, "10.0.0.3:7688")

@@ -10,7 +10,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import COMMAND_S, ROOT, Command, Shell, typed_in
-from tests.sessions import play, ports_for, session_of, wait_until_ready
+from tests.sessions import connect_driver, play, ports_for, session_of, wait_until_ready
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -43,6 +43,7 @@ def test_a_backup_is_restored_to_a_point_in_time_and_replicated(tmp_path: Path) 
         before = (tmp_path / "nodes.ndjson").read_text()
         assert before.count("\n") == 2
         assert exported(shell, 8081, tmp_path) == before
+        connect_driver(shell, 7688)
         fail_over_to_a_standby(shell)
         assert exported(shell, 8082, tmp_path) == before
 

@@ -16,7 +16,7 @@ import pytest
 
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT, Shell, typed_in
-from tests.sessions import play, ports_for, session_of
+from tests.sessions import connect_driver, play, ports_for, session_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -31,6 +31,8 @@ def test_every_command_gives_the_documented_output(tmp_path: Path) -> None:
         cities = shell.run("east cypher 'MATCH (c:City) RETURN c.name'")
         assert "Kyoto" in cities
         assert "Osaka" in cities
+        for port in (7687, 7688):
+            connect_driver(shell, port)
         lose_a_data_centre(shell)
 
 

@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 
 from tests.documents import ROOT, typed_in
-from tests.machine import HOSTS, machine, wait_until_ready
+from tests.machine import HOSTS, connect_driver, machine, wait_until_ready
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -36,6 +36,7 @@ def test_servers_start_as_documented_serve_requests_and_reload_a_certificate(
         assert shell.do(create_key).count("kotoba_") == 1
         assert "key" in shell.do(f"! {status.replace('--key-file=admin.key ', '')}")
         assert json.loads(shell.do(curl))["node_id"] == "node1"
+        connect_driver(shell, HOSTS[0])
 
         certificate = tmp_path / "certs/node1.crt"
         before = certificate.read_text()

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.documents import ROOT, Shell
-from tests.sessions import play, ports_for, session_of
+from tests.sessions import connect_driver, play, ports_for, session_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -13,6 +13,7 @@ DOCUMENT = ROOT / "docs/operate/users.md"
 def test_every_command_gives_the_documented_output(tmp_path):
     with Shell(tmp_path, ports_for(8080), partition_count=4) as shell:
         play(session_of(DOCUMENT), shell)
+        connect_driver(shell, auth=("ada", "tr0ub4dor"))
         count = 'cypher "MATCH (o:Order) RETURN count(o) AS n" --format csv 2> /dev/null'
         assert shell.do(f"KOTOBA_PASSWORD=tr0ub4dor kotoba -u ada {count}").split() == ["n", "1"]
         assert shell.do(f"kotoba --key-file orders.key {count}").split() == ["n", "1"]

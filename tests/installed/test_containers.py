@@ -26,6 +26,7 @@ from tests.documents import (
     copy_of_the_project,
     typed_in,
 )
+from tests.machine import connect_driver
 from tests.prerequisites import missing
 from tests.sessions import START, check, session_of, wait_until_ready
 from tests.waiting import eventually
@@ -194,6 +195,7 @@ def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
     shell.do_until(f"{healthy} | wc -l", "3")
     client = "kotoba --url https://127.0.0.3:8080 --tls-ca certs/ca.crt --key-file admin.key"
     shell.do_until(f"{client} members", "3 servers, all well")
+    connect_driver(shell, "127.0.0.3")
 
 
 def here(command: str, tls: Path) -> str:

@@ -14,7 +14,7 @@ import pytest
 from tests.documents import ROOT, Shell, copy_of_the_project, typed_in
 from tests.installed.booted import booted
 from tests.installed.test_pip import INSTALL_S, do, use_the_python_of_the_system
-from tests.machine import HOSTS, wait_until_ready
+from tests.machine import HOSTS, connect_driver, wait_until_ready
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(3 * INSTALL_S)]
 
@@ -71,6 +71,11 @@ def test_the_service_starts_at_boot_and_logs_to_the_journal(shell: Shell) -> Non
     shell.run(f"{follow} &")
     shell.do_until("cat background.log", "kotoba-cluster[")
     shell.do("kill $!")
+
+
+def test_a_driver_connects(shell: Shell) -> None:
+    do(shell, "/opt/kotoba/bin/pip install --constraint constraints.txt neo4j")
+    connect_driver(shell, HOSTS[0], "/opt/kotoba/bin/python")
 
 
 def test_the_service_is_unprivileged_and_writes_only_its_data(shell: Shell) -> None:

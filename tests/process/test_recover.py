@@ -14,6 +14,7 @@ import pytest
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
 from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable, typed_in
+from tests.sessions import connect_driver, ports_for
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -38,9 +39,8 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
         for node in nodes[1:]:
             cluster.kill(node.node_id)
         ports = [int(node.address.partition(":")[2]) for node in nodes]
-        with Shell(
-            tmp_path, dict(zip(SHOWN_PORTS, ports, strict=True)), backup_targets=tmp_path
-        ) as shell:
+        mapped = ports_for(*SHOWN_PORTS) | dict(zip(SHOWN_PORTS, ports, strict=True))
+        with Shell(tmp_path, mapped, backup_targets=tmp_path) as shell:
             for command in session():
                 output = shell.run(command.text)
                 assert comparable(output) == comparable(command.shown), output
@@ -51,6 +51,7 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
             until(lambda: status(nodes[0])["partitions"]["under_replicated"] == 0)
             assert [first_count(node) for node in nodes] == [THINGS + 3] * 3
             assert f"{THINGS + 3} rows" in shell.do("kotoba backup $PWD")
+            connect_driver(shell)
 
 
 def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:

@@ -368,6 +368,8 @@ def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:
         _say(f"  reachable at  {settings.url}")
     if settings.bolt_address is not None:
         _say(f"  for drivers   {settings.bolt_url}")
+    else:
+        _say("  for drivers   Bolt is off; --bolt-address turns it on")
     if settings.peer_address is not None:
         _say(f"  for peers at  {settings.peer_advertised}")
     _say(f"  data in       {settings.data_path}")

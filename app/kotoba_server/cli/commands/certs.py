@@ -33,6 +33,7 @@ _AUTHORITY_DAYS: Final = 3650
 _SKEW: Final = timedelta(hours=1)
 """Certificates are backdated by this, for servers whose clocks are behind."""
 _CLIENT_PORT: Final = 8080
+_BOLT_PORT: Final = 7687
 _PEER_PORT: Final = 7080
 _CLUSTER_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,32}")
 _AUTHORITY_OF: Final = "kotoba authority of "
@@ -267,11 +268,12 @@ def _next_steps(out: Path, nodes: Sequence[NodeSpec], *, renew: bool) -> str:
         "",
         "copy ca.crt and a server's own two files to it, and start it there:",
     ]
-    for node, (address, peer_address) in zip(nodes, where, strict=True):
-        others = ",".join(peers for _, peers in where if peers != peer_address)
+    for node, (address, bolt_address, peer_address) in zip(nodes, where, strict=True):
+        others = ",".join(peers for *_, peers in where if peers != peer_address)
         options = [
             f"--node-id={node.node_id}",
             f"--address={address}",
+            f"--bolt-address={bolt_address}",
             f"--peer-address={peer_address}",
             *([f"--peers={others}"] if others else []),
             f"--tls-cert={out}/{node.node_id}.crt",
@@ -285,15 +287,15 @@ def _next_steps(out: Path, nodes: Sequence[NodeSpec], *, renew: bool) -> str:
     return "\n".join(lines)
 
 
-def _addresses(nodes: Iterable[NodeSpec]) -> list[tuple[str, str]]:
-    """Return each server's client and peer address. Servers on one host get different ports."""
+def _addresses(nodes: Iterable[NodeSpec]) -> list[list[str]]:
+    """Return each server's HTTP, Bolt and peer address. No two share a host and port."""
     before: Counter[str] = Counter()
     found = []
     for node in nodes:
         host = node.hosts[0]
         shown = f"[{host}]" if ":" in host else host
         found.append(
-            (f"{shown}:{_CLIENT_PORT + before[host]}", f"{shown}:{_PEER_PORT + before[host]}")
+            [f"{shown}:{port + before[host]}" for port in (_CLIENT_PORT, _BOLT_PORT, _PEER_PORT)]
         )
         before[host] += 1
     return found
