@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Container
+from math import inf
+from typing import Final
 
 from cluster_core.common.config import RaftConfig
 from cluster_core.common.deadlines import Ticker
@@ -28,6 +30,10 @@ __all__ = ["Housekeeping"]
 
 log = logging.getLogger("kotoba.server")
 
+CUT_OFF_S_MAX: Final = 5.0
+"""A server that is cut off waits this long for the outcome of its proposals. After a shorter cut
+their clients learn it, and may retry."""
+
 
 class Housekeeping:
     """Runs the short periodic duties of a server from one timer, in a fixed order."""
@@ -49,6 +55,7 @@ class Housekeeping:
         leader_balancer: LeaderBalancer,
         snapshots: Receiver,
         connected: Container[NodeId | None],
+        is_cut_off: Callable[[], bool],
         follow_members: Callable[[], None],
     ) -> None:
         self._node_id = node_id
@@ -69,6 +76,8 @@ class Housekeeping:
         self._leader_balancer = leader_balancer
         self._snapshots = snapshots
         self._connected = connected
+        self._is_cut_off = is_cut_off
+        self._cut_off_since = inf
         self._follow_members = follow_members
 
     async def run(self) -> None:
@@ -85,6 +94,7 @@ class Housekeeping:
         self._liveness.look()
         self._relay.look()
         self._databases.look()
+        self._expire_stranded_proposals(now)
         self._restart_fence.look()
         self._disks.look()
         self._follow_members()
@@ -94,6 +104,14 @@ class Housekeeping:
         self.truncate_logs()
         self._engine.tidy()
         self._snapshots.tidy()
+
+    def _expire_stranded_proposals(self, now: float) -> None:
+        """Report an unknown outcome. Keep-alives would hold a driver for its whole timeout."""
+        self._cut_off_since = min(self._cut_off_since, now) if self._is_cut_off() else inf
+        if now - self._cut_off_since >= CUT_OFF_S_MAX:
+            for replica in self._host.replicas.values():
+                if not replica.is_leader and replica.leader not in self._connected:
+                    replica.expire(inf)
 
     def _balance_leaders(self, now: float) -> None:
         """Move leaders to their preferred servers, and away from full disks and fast clocks."""

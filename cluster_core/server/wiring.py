@@ -528,6 +528,7 @@ class Subsystems(ABC):
             leader_balancer=self.leaderships,
             snapshots=self.incoming,
             connected=self.peers_up,
+            is_cut_off=self.router.may_be_cut_off,
             follow_members=self._follow_members,
         )
 

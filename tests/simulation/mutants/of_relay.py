@@ -11,9 +11,11 @@ from cluster_core.replication import relay
 from cluster_core.replication.relay import Relay
 from cluster_core.replication.router import Router
 from cluster_core.replication.snapshots.channels import Channels
+from cluster_core.server.housekeeping import Housekeeping
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.broken_links import (
     catch_up_through_a_tunnel,
+    cut_off_waiting_commits,
     cut_off_waiting_reads,
     isolate_a_server,
     keep_a_chain,
@@ -67,6 +69,11 @@ def waits_although_cut_off(patch: pytest.MonkeyPatch) -> None:
 def strands_reads_in_flight(patch: pytest.MonkeyPatch) -> None:
     """A read keeps waiting for a log entry that cannot arrive."""
     patch.setattr(Reads, "look", lambda self: None)
+
+
+def strands_commits_in_flight(patch: pytest.MonkeyPatch) -> None:
+    """A deposed leader keeps waiting for an outcome that it cannot learn."""
+    patch.setattr(Housekeeping, "_expire_stranded_proposals", lambda self, now: None)
 
 
 MUTANTS = [
@@ -137,5 +144,14 @@ MUTANTS = [
         checker="schedule",
         message="reads wait",
         within=10,
+    ),
+    Mutant(
+        broken=strands_commits_in_flight,
+        area="Availability",
+        rule="commits in flight end when their server stays cut off",
+        scenario=Everywhere(cut_off_waiting_commits),
+        checker="schedule",
+        message="commits wait",
+        within=3,
     ),
 ]

@@ -32,6 +32,11 @@ def test_reads_in_flight_at_a_server_that_is_cut_off_may_be_retried(seed, nodes)
     play(seed, broken_links.cut_off_waiting_reads, nodes=nodes)
 
 
+@pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (5, 5)])
+def test_a_server_that_is_cut_off_holds_no_commit_until_its_timeout(seed, nodes):
+    play(seed, broken_links.cut_off_waiting_commits, nodes=nodes)
+
+
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_a_server_that_is_cut_off_refuses_every_kind_of_request_at_once(nodes):
     play(0, broken_links.ask_a_cut_off_server, nodes=nodes)

@@ -43,6 +43,7 @@ __all__ = [
     "ask_a_cut_off_server",
     "catch_up_through_a_tunnel",
     "cut_off_during_a_build",
+    "cut_off_waiting_commits",
     "cut_off_waiting_reads",
     "isolate_a_server",
     "keep_a_chain",
@@ -170,6 +171,30 @@ async def cut_off_waiting_reads(world: World) -> None:
     assert not final, f"reads end with errors that are not retried: {final}"
     await asyncio.gather(writing, return_exceptions=True)
     await at_rest(world, watch)
+
+
+async def cut_off_waiting_commits(world: World) -> None:
+    """Commits that are in flight when their server is cut off end long before their timeout."""
+    watch = Watch(world)
+    node, _ = leading(world, min(await at_home(world)))
+    texts, writes = ("CREATE (:New {n: $n})", "CREATE (:New {n: $n})-[:TO]->()"), []
+    for step in range(20):
+        if step == 1 + world.seed % 10:
+            set_links(world, node, *(other for other in world.nodes if other is not node), cut=True)
+        statement = partial(
+            KotobaCluster.execute_cypher, statement=texts[step % 2], parameters={"n": step}
+        )
+        writes.append(asyncio.ensure_future(node.ask(statement)))
+        await asyncio.sleep(0.002)
+    _, waiting = await asyncio.wait(writes, timeout=GRACE_S)
+    assert not waiting, f"{len(waiting)} commits wait at a server that is cut off"
+    errors = [task.exception() for task in writes]
+    assert any(isinstance(error, OutcomeUnknown) for error in errors), "no commit is interrupted"
+    await at_rest(world, watch)
+    stored = await node.ask(lambda cluster: cluster.execute_cypher("MATCH (n:New) RETURN n.n"))
+    for step, error in enumerate(errors):
+        if not isinstance(error, OutcomeUnknown):
+            assert [row[0] for row in stored.rows].count(step) == (error is None)
 
 
 async def ask_a_cut_off_server(world: World) -> None:
