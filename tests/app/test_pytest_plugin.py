@@ -130,3 +130,15 @@ def test_databases_exist_side_by_side_and_a_crashed_child_is_replaced():
             servers._child.wait()
         with servers.database() as third:
             assert third.cypher("RETURN 1 AS one") == [{"one": 1}]
+
+
+@pytest.mark.full
+def test_the_variables_of_a_server_allow_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for variable in ("KOTOBA_IMPORT_DIR", "KOTOBA_EXPORT_DIR"):
+        monkeypatch.setenv(variable, ".")
+    (tmp_path / "people.csv").write_text("Ada\n")
+    with closing(Servers()) as servers, servers.database() as database:
+        database.cypher("LOAD CSV FROM 'file:///people.csv' AS row CREATE ({name: row[0]})")
+        database.cypher("CALL apoc.export.json.all('all.json', {})")
+    assert "Ada" in (tmp_path / "all.json").read_text()

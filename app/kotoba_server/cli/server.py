@@ -150,6 +150,12 @@ def _dev(
     import_mirrors: Annotated[
         str, typer.Option(help="Comma-separated URL prefixes that stand for --import-dir.")
     ] = "",
+    export_dir: Annotated[
+        Path | None, typer.Option(help="Folder into which apoc.export writes files.")
+    ] = None,
+    backup_targets: Annotated[
+        str, typer.Option(help="Comma-separated folders and buckets that backups may use.")
+    ] = "",
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from kotoba_server.cli.commands.dev import dev
@@ -158,6 +164,8 @@ def _dev(
         "import_dir": import_dir.absolute(),
         "import_hosts": import_hosts,
         "import_mirrors": import_mirrors,
+        "export_dir": export_dir or "",
+        "backup_targets": backup_targets,
     }
     dev(nodes, port, data_dir, bolt_port, imports)
 

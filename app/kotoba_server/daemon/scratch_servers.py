@@ -16,10 +16,11 @@ import secrets
 import sys
 from functools import partial
 from importlib import import_module
+from pathlib import Path
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, ImportConfig
 from cluster_core.common.supervision import spawn
 from cluster_core.errors import CannotListen
 from cluster_core.topology.membership import bootstrap
@@ -35,10 +36,17 @@ _ATTEMPTS: Final = 5
 """Another process may take a free port before it is bound."""
 
 
+def _folder(variable: str) -> str | None:
+    return str(Path(path).absolute()) if (path := os.environ.get(variable)) else None
+
+
 async def _start(attempts: int = _ATTEMPTS) -> tuple[KotobaCluster, dict[str, str]]:
     address, bolt_address = (f"{HOST}:{port}" for port in free_ports(2))
     transport = HttpTransport(secret=secrets.token_hex(), random=random.Random())
-    config = ClusterConfig(partition_count=1)
+    files = ImportConfig(
+        folder=_folder("KOTOBA_IMPORT_DIR"), export_folder=_folder("KOTOBA_EXPORT_DIR")
+    )
+    config = ClusterConfig(partition_count=1, imports=files)
     cluster = KotobaCluster("node1", config, bolt_address=bolt_address, transport=transport)
     transport.app = gateway = create_app(cluster)
     try:

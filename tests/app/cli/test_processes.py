@@ -79,6 +79,8 @@ def test_a_port_or_folder_in_use_is_a_one_line_error(cluster: LocalCluster, tmp_
 def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) -> None:
     port = free_ports(1)[0]
     command = [*SERVER, "dev", "--nodes=1", f"--port={port}", f"--data-dir={tmp_path}"]
+    command += ["--export-dir=import", f"--backup-targets={tmp_path}/backups"]
+    (tmp_path / "backups").mkdir()
     (tmp_path / "import").mkdir()
     (tmp_path / "import" / "a.csv").write_text("a,b\n")
     with subprocess.Popen(
@@ -93,6 +95,13 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
             arguments = shlex.split(suggestion)[1:]
             shown = subprocess.check_output([*CLIENT, *arguments], text=True, timeout=START_S)
         assert "Alice" in shown
+        for arguments in (
+            ["cypher", "CALL apoc.export.json.all('all.json', {})"],
+            ["backup", f"{tmp_path}/backups"],
+        ):
+            url = f"--url=http://127.0.0.1:{port}"
+            subprocess.check_call([*CLIENT, url, *arguments], timeout=START_S)
+        assert "Alice" in (tmp_path / "import/all.json").read_text()
         assert f"--cluster-secret-file={tmp_path / 'cluster-secret'}" in seen
         process.send_signal(signal.SIGINT)
         try:

@@ -43,7 +43,7 @@ def dev(
 ) -> None:
     """Start ``nodes`` servers on consecutive ports; stop them on Ctrl-C or SIGTERM.
 
-    ``imports`` are the settings of ``LOAD CSV``.
+    ``imports`` are the settings of ``LOAD CSV``, exports and backups.
     """
     _check_ports(port, nodes)
     stopped = _stop_event()
