@@ -97,7 +97,9 @@ def _in_databases(rule: _Rule, databases: dict[str, Facts]) -> Iterator[Issue]:
     alike: dict[str, tuple[Issue, list[str]]] = {}
     for name, facts in databases.items():
         for issue in rule(facts):
-            alike.setdefault(repr(issue), (issue, []))[1].append(name)
+            # The loss of a server is one problem, however many partitions each database has.
+            key = issue.summary if rule is replicas.nothing_may_fail else repr(issue)
+            alike.setdefault(key, (issue, []))[1].append(name)
     for issue, names in alike.values():
         more = len(names) - _NAMED_MAX
         named = listed([*names[:_NAMED_MAX], f"{more:,} more"] if more > 0 else names)

@@ -135,6 +135,15 @@ def voted_by(*nodes: str, factor: int = 3) -> Facts:
     return replace(WELL, partitions=partitions, replication_factor=factor)
 
 
+def test_a_single_server_is_one_issue_for_databases_of_any_size():
+    databases = {
+        name: {"partitions": [PartitionFacts(number, "node1", ["node1"]) for number in range(size)]}
+        for name, size in (("neo4j", 4), ("shop", 1))
+    }
+    (issue,) = issues_in(replace(WELL, databases=databases))
+    assert (issue.code, issue.databases) == ("nothing_may_fail", ["neo4j", "shop"])
+
+
 TWINS: Final = IndexStatus(
     label="Person",
     property="country",
