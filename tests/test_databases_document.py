@@ -20,7 +20,9 @@ def test_every_command_gives_the_documented_output(tmp_path):
         play(session_of(DOCUMENT), shell)
         assert (count_in(shell, "shop"), count_in(shell, "neo4j")) == (1, 0)
         shell.do("export KOTOBA_USER=ada KOTOBA_PASSWORD=battery-staple KOTOBA_DATABASE=shop")
-        assert "forbidden" in shell.run("kotoba -d neo4j cypher 'MATCH (n) RETURN n'")
+        refusal = shell.run("kotoba -d neo4j cypher 'MATCH (n) RETURN n'")
+        assert "forbidden" in refusal
+        assert "kotoba --database shop" in refusal
         (tmp_path / "people.csv").write_text("id,name\n1,Ada\n2,Bob\n")
         shell.do("kotoba import --nodes Person=people.csv")
         shell.do("kotoba indexes add Person name")
