@@ -23,6 +23,7 @@ __all__ = [
     "DEPTH_MAX",
     "INNER_BYTES",
     "ITEM_BYTES",
+    "WEIGHED_BYTES_PER_US",
     "bounded",
     "character_bytes",
     "limiting_values",
@@ -37,6 +38,8 @@ ITEM_BYTES: Final = 32
 """The weight of each item of a list or map. A string also counts its bytes in memory."""
 INNER_BYTES: Final = 96
 """The extra weight of a nested list or map, which takes as long to process as three items."""
+WEIGHED_BYTES_PER_US: Final = 512
+"""The speed of :func:`weight` on long lists."""
 _bytes_max: Final = ContextVar("value_bytes_max", default=LimitConfig().cypher_value_bytes_max)
 """The limit of the running statement. Functions and operators receive only their operands."""
 DEPTH_MAX: Final = 64

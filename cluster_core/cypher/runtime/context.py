@@ -22,7 +22,7 @@ from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
-from cluster_core.cypher.sizes import ITEM_BYTES, scalars_weight, weight
+from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, scalars_weight, weight
 from cluster_core.cypher.statements import Program
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
@@ -261,8 +261,8 @@ class ExecutionContext:
         for element in unloaded:
             if element.is_retained:
                 element.is_retained = False
-                self.take(kept=size_of(element) - _ELEMENT_BYTES)
-                await self.spend(3)
+                self.take(kept=(size := size_of(element)) - _ELEMENT_BYTES)
+                await self.spend(3 + size // WEIGHED_BYTES_PER_US)
 
     def held(self, value: Datum) -> int:
         """Return the size in bytes of a value that is about to be retained."""

@@ -39,7 +39,7 @@ from cluster_core.cypher.runtime.context import (
     row_bytes,
 )
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Vector, integers
-from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 
 Batches: TypeAlias = AsyncGenerator[Batch | Rows, None]
@@ -258,6 +258,8 @@ class BlockingStage(Stage):
             if holds(value):
                 return 0
         if (size := run.held(value)) > 4 * ITEM_BYTES:
+            if type(value) in _ELEMENTS:  # other values have been charged
+                run.work += size // WEIGHED_BYTES_PER_US
             self._counted[address >> _ADDRESS_BITS].add(address)
         return size
 

@@ -18,7 +18,7 @@ from cluster_core.cypher.change_log import EntityChange, Position
 from cluster_core.cypher.errors import InvalidChangeIdentifier
 from cluster_core.cypher.procedures.cdc.selectors import Event, require_valid, selects
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Procedure, Records
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.sizes import WEIGHED_BYTES_PER_US, weight
 from cluster_core.cypher.store import Index, Store
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import HistoryCollected, HistoryLost
@@ -76,13 +76,15 @@ async def _query(call: Invocation, identifier: str | None, selectors: list[Datum
             async for page in pages:
                 if constraints is None:
                     constraints = [index for index in await store.indexes() if index.kind == "key"]
-                records = []
+                records, size = [], 0
                 for change in page:
                     await call.spend(_EVENT_US + len(selectors))
                     event = _event(change, constraints)
                     if not selectors or any(selects(selector, event) for selector in selectors):
                         records.append(_record(store, change.position, event))
-                call.keep(size := weight(records))
+                        size += (own := weight(records[-1]))
+                        await call.spend(own // WEIGHED_BYTES_PER_US)
+                call.keep(size)
                 yield records
                 call.keep(-size)
     except (HistoryCollected, HistoryLost) as error:
