@@ -17,6 +17,8 @@ export const database = new URLSearchParams(location.search)
   // What cannot be a name becomes one that no database has, so that it does not mean the default.
   .replace(/^(?![a-z0-9][a-z0-9._-]{0,62}$)[^]*/, "invalid_name");
 
+export const pageDatabase = database ?? DEFAULT_DATABASE;
+
 /** Returns the URL of the current page for another database. */
 export function urlOf(name: string): string {
   const url = new URL(location.href);
@@ -29,11 +31,21 @@ const troubleListeners = new Set<() => void>();
 /** The page is at `/` or `/dashboard`, below the path prefix of a reverse proxy if there is one. */
 export const root = new URL(".", location.href).href;
 
-export const client = new Client(root, {
+const options = {
   ...credentials,
-  database,
   onRetry: () => troubleListeners.forEach((listener) => listener()),
-});
+};
+
+/** The client of the page's database. What acts on a result uses {@link clientOf} instead. */
+export const client = new Client(root, { ...options, database });
+
+const clients = new Map([[pageDatabase, client]]);
+
+export function clientOf(name: string): Client {
+  const found = clients.get(name) ?? new Client(root, { ...options, database: name });
+  clients.set(name, found);
+  return found;
+}
 
 /** Calls `listener` whenever a request is retried. */
 export function onTrouble(listener: () => void): void {

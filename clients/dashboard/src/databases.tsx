@@ -2,18 +2,27 @@
 
 import { computed, signal } from "@preact/signals";
 import { type Database, KotobaError } from "kotoba-client";
-import { client, database, DEFAULT_DATABASE, urlOf } from "./client.js";
+import { client, database, pageDatabase, urlOf } from "./client.js";
 import { refusal } from "./cluster/live.js";
 
 const EVERY_MS = 5_000;
 
 /** The databases that the user may access. Undefined until they are known. */
 const permitted = signal<readonly Database[]>();
-const current = database ?? DEFAULT_DATABASE;
+
+/** The page's database, once it is known. */
+export const listedDatabase = computed(() =>
+  permitted.value?.find(({ name }) => name === pageDatabase),
+);
+
+/** True if the page must say which database it means. */
+export const hasDatabases = computed(
+  () => database !== undefined || (permitted.value?.length ?? 0) > 1,
+);
 
 /** True if the page's database does not exist, or is not permitted. */
 export const isDatabaseMissing = computed(
-  () => permitted.value?.every(({ name }) => name !== current) ?? false,
+  () => permitted.value !== undefined && listedDatabase.value === undefined,
 );
 
 async function findDatabases(): Promise<void> {
@@ -38,15 +47,18 @@ export function watchDatabases(): void {
 
 export function DatabaseSelector() {
   const names = permitted.value?.map(({ name }) => name) ?? [];
-  if (database === undefined && names.length < 2) return null;
+  if (!hasDatabases.value) return null;
   return (
     <select
       class="database"
       aria-label="Database"
-      value={current}
-      onChange={(event) => location.assign(urlOf(event.currentTarget.value))}
+      value={pageDatabase}
+      onChange={({ currentTarget }) => {
+        location.assign(urlOf(currentTarget.value));
+        currentTarget.value = pageDatabase; // loading may be cancelled, or undone with Back
+      }}
     >
-      {[...new Set([...names, current])].sort().map((name) => (
+      {[...new Set([...names, pageDatabase])].sort().map((name) => (
         <option key={name} value={name} disabled={!names.includes(name)}>
           {name}
         </option>
@@ -59,7 +71,7 @@ export function MissingDatabase() {
   return (
     <main class="missing">
       <div role="alert">
-        <h1>No database {current}</h1>
+        <h1>No database {pageDatabase}</h1>
         <p>
           It does not exist, or you may not access it.{" "}
           {permitted.value?.length

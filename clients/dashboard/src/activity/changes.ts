@@ -8,7 +8,7 @@ import {
   HistoryCollected,
   KotobaError,
 } from "kotoba-client";
-import { client } from "../client.js";
+import { client, pageDatabase } from "../client.js";
 import { cluster, isRefusal, note } from "../cluster/live.js";
 import { nodeTotal, recount } from "../graph/contents.js";
 import { follow } from "../graph/drawing.js";
@@ -117,7 +117,7 @@ function tell(): void {
   waiting = [];
   batch(() => {
     recount(changes);
-    follow(changes);
+    follow(pageDatabase, changes);
     // Wait for the counts, because they determine the order in which labels get their styles.
     if (isPaused.value || nodeTotal.peek() === undefined) return;
     const seen = changes

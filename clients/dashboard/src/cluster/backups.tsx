@@ -3,7 +3,8 @@
 import { useSignal } from "@preact/signals";
 import type { Backup, BackupJob, BackupJobsAnswer } from "kotoba-client";
 import { useEffect } from "preact/hooks";
-import { client } from "../client.js";
+import { client, pageDatabase } from "../client.js";
+import { hasDatabases, listedDatabase } from "../databases.js";
 import { Command, Confirm, number } from "../parts.js";
 import { durationOf } from "./member.js";
 
@@ -53,6 +54,9 @@ export function Backups() {
     <section class="backups">
       <h2>Backups</h2>
       {targets && jobs.length === 0 && <p class="quiet">None: this cluster is the only copy.</p>}
+      {jobs.length > 0 && !jobs.some(covers) && (
+        <p class="wrong">No job backs up {pageDatabase}.</p>
+      )}
       {jobs.map((job) => (
         <Job
           key={job.id}
@@ -75,7 +79,7 @@ export function Backups() {
       )}
       {stopping.value && (
         <Confirm
-          title={`Stop the backups to ${stopping.value.target}?`}
+          title={`Stop the backups${hasDatabases.value ? ` of ${scopeOf(stopping.value)}` : ""} to ${stopping.value.target}?`}
           text="Existing backups stay. The next backup to this target will be a full one."
           action="Stop"
           onConfirm={async () => {
@@ -90,8 +94,23 @@ export function Backups() {
   );
 }
 
+function covers({ databases }: BackupJob): boolean {
+  return databases?.includes(pageDatabase) ?? true;
+}
+
+function scopeOf({ databases }: BackupJob): string {
+  return databases?.join(", ") ?? "all databases";
+}
+
+/** Says how recently a job saved the page's database. */
+function savedText(job: BackupJob): string {
+  if (!covers(job)) return `Does not include ${pageDatabase}`;
+  if (job.upto === null || job.age_s === null) return "Nothing saved yet";
+  const isNewer = Date.parse(listedDatabase.value?.created_at ?? "") > parseInt(job.upto);
+  return isNewer ? `${pageDatabase} is not saved yet` : `Saved ${durationOf(job.age_s)} ago`;
+}
+
 function Job({ job, onStart, onStop }: { job: BackupJob; onStart(): void; onStop(): void }) {
-  const saved = job.age_s === null ? "Nothing saved yet" : `Saved ${durationOf(job.age_s)} ago`;
   const schedule = job.every_s === null ? "" : `; again every ${durationOf(job.every_s)}`;
   const lastEnded = job.backups.find(({ ended_at }) => ended_at !== null);
   const troubles = [
@@ -102,8 +121,9 @@ function Job({ job, onStart, onStop }: { job: BackupJob; onStart(): void; onStop
   return (
     <div class="job" role="group" aria-label={job.target}>
       <h3>{job.target}</h3>
+      {(hasDatabases.value || job.databases) && <p>Backs up {scopeOf(job)}</p>}
       <p>
-        <span class="quiet">{saved + schedule}</span>
+        <span class="quiet">{savedText(job) + schedule}</span>
         <button type="button" class="link" onClick={onStart}>
           Back up now
         </button>

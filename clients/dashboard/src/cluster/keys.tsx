@@ -3,7 +3,8 @@
 import { signal, useSignal } from "@preact/signals";
 import type { CreatedKey, Key, KeyRole, KeysAnswer } from "kotoba-client";
 import { useEffect } from "preact/hooks";
-import { client, credentials, signIn } from "../client.js";
+import { client, credentials, pageDatabase, signIn } from "../client.js";
+import { hasDatabases } from "../databases.js";
 import { Command, Confirm } from "../parts.js";
 
 /** A new key, shown only once. It blocks the sign-in page until the user confirms saving it. */
@@ -40,11 +41,21 @@ export function Keys() {
           the admin role, turns it on.
         </p>
       )}
+      {hasDatabases.value && (
+        <p class="quiet">
+          A key made here is for all databases. To limit one, use{" "}
+          <code>kotoba keys create --database {pageDatabase}</code>.
+        </p>
+      )}
       <ul class="rows">
         {keys.value.map((key) => (
           <li key={key.id}>
             <b>{key.name}</b>
-            <span>{key.role}</span>
+            <span>
+              {key.role}
+              {(hasDatabases.value || key.databases) &&
+                ` of ${key.databases?.join(", ") ?? "all databases"}`}
+            </span>
             <button type="button" class="link" onClick={() => (revoking.value = key)}>
               Revoke…
             </button>

@@ -1,6 +1,7 @@
 /** Replica placement map: servers by zone, and the partitions on each. */
 
 import type { ListedMember, Partition } from "kotoba-client";
+import { hasDatabases } from "../databases.js";
 import { count, number } from "../parts.js";
 import type { Cluster } from "./live.js";
 import { stateOf } from "./member.js";
@@ -91,8 +92,9 @@ export function MemberMap({
         ))}
         <span class="sum">
           {count(partitions.length, "partition")},{" "}
-          {count(status.partitions.replication_factor, "replica")} each
+          {count(Math.min(status.partitions.replication_factor, members.length), "replica")} each
           {hasZones && ", in as many zones as there are"}
+          {hasDatabases.value && ". Leads and Replicas count all databases."}
         </span>
       </p>
     </div>

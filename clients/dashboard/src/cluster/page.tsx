@@ -4,7 +4,8 @@ import { signal, useSignal } from "@preact/signals";
 import type { ListedMember, Partition } from "kotoba-client";
 import { beat, rateNow, rateOf } from "../activity/changes.js";
 import { Sparkline } from "../activity/chart.js";
-import { client } from "../client.js";
+import { client, pageDatabase } from "../client.js";
+import { hasDatabases } from "../databases.js";
 import { Command, number, Time } from "../parts.js";
 import { Backups } from "./backups.js";
 import { Keys } from "./keys.js";
@@ -179,7 +180,7 @@ function RatesCard({ members }: { members: readonly ListedMember[] }) {
           </li>
         ))}
         <li class="sum">
-          <span>Whole cluster</span>
+          <span>{hasDatabases.value ? `All of ${pageDatabase}` : "Whole cluster"}</span>
           <b class="number">{number(Math.round(rateNow()))}</b>
         </li>
       </ul>

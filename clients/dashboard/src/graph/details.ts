@@ -1,9 +1,9 @@
 /** Details of the selected node: its degree by type and direction, and its partition. */
 
 import { computed, effect, signal } from "@preact/signals";
-import { KotobaError, type PartitionOfKey, Timeout } from "kotoba-client";
-import { client } from "../client.js";
-import { drawing, selectedEntity } from "./drawing.js";
+import { type Client, KotobaError, type PartitionOfKey, Timeout } from "kotoba-client";
+import { clientOf } from "../client.js";
+import { drawing, drawnDatabase, isDrawn, selectedEntity } from "./drawing.js";
 import { isEdge, isVirtual } from "./names.js";
 
 const TIMEOUT_MS = 10_000;
@@ -45,6 +45,10 @@ const isStale = new Map<string, boolean>();
 /** Loads the details when a node is selected, and again when it or its drawn edges change. */
 export function watchSelection(): void {
   effect(() => {
+    drawnDatabase.value;
+    details.value = undefined;
+  });
+  effect(() => {
     drawnDegree.value;
     if (selectedNode.value) void refresh(selectedNode.value.cid);
   });
@@ -57,8 +61,10 @@ async function refresh(cid: string): Promise<void> {
   try {
     do {
       isStale.set(cid, false);
-      const [degrees, place] = await Promise.all([degreesOf(cid), placeOf(cid)]);
-      if (isSelected()) details.value = { cid, degrees, place };
+      const database = drawnDatabase.peek();
+      const client = clientOf(database);
+      const [degrees, place] = await Promise.all([degreesOf(client, cid), placeOf(client, cid)]);
+      if (isSelected() && isDrawn(database)) details.value = { cid, degrees, place };
     } while (isStale.get(cid) && isSelected());
   } catch (error) {
     if (!(error instanceof KotobaError)) throw error; // the health banner reports it
@@ -67,7 +73,7 @@ async function refresh(cid: string): Promise<void> {
   }
 }
 
-async function degreesOf(cid: string): Promise<readonly Degree[] | undefined> {
+async function degreesOf(client: Client, cid: string): Promise<readonly Degree[] | undefined> {
   try {
     return await client.using({ timeoutMs: TIMEOUT_MS }).cypher<Degree>(
       `MATCH (n)-[r]-() WHERE elementId(n) = $cid
@@ -81,7 +87,7 @@ async function degreesOf(cid: string): Promise<readonly Degree[] | undefined> {
   }
 }
 
-function placeOf(key: string): Promise<PartitionOfKey> {
+function placeOf(client: Client, key: string): Promise<PartitionOfKey> {
   const request = client.request("GET", "/v1/partitions/of", { parameters: { key } });
   return request as Promise<PartitionOfKey>;
 }

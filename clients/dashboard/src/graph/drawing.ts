@@ -1,7 +1,13 @@
-/** State of the graph view: the displayed nodes and edges, and the selection. */
+/**
+ * State of the graph view: the displayed nodes and edges, their database, and the selection.
+ *
+ * A clone has the CIDs of its original, so every change names its database. One for another database
+ * than the displayed one, such as a late response, is ignored.
+ */
 
-import { computed, signal } from "@preact/signals";
+import { batch, computed, signal } from "@preact/signals";
 import type { Change, Edge, Entity, Graph, Node } from "kotoba-client";
+import { pageDatabase } from "../client.js";
 import { isEdge } from "./names.js";
 
 /** The maximum number of nodes to draw. More would be illegible. */
@@ -15,6 +21,7 @@ export interface Drawing {
 }
 
 export const drawing = signal<Drawing>({ nodes: new Map(), edges: new Map(), edition: 0 });
+export const drawnDatabase = signal(pageDatabase);
 /** The CID of the selected node or edge. */
 export const selected = signal<string>();
 
@@ -30,20 +37,29 @@ export function drawingOf(graph: Graph, edition: number): Drawing {
 }
 
 /** Replaces the displayed graph. The selection is kept if it is still present. */
-export function draw(graph: Graph): void {
-  drawing.value = drawingOf(graph, drawing.peek().edition + 1);
-  if (selectedEntity.peek() === undefined) selected.value = undefined;
+export function draw(database: string, graph: Graph): void {
+  batch(() => {
+    drawing.value = drawingOf(graph, drawing.peek().edition + 1);
+    if (!isDrawn(database) || selectedEntity.peek() === undefined) selected.value = undefined;
+    drawnDatabase.value = database;
+  });
+}
+
+export function isDrawn(database: string): boolean {
+  return database === drawnDatabase.peek();
 }
 
 /** Adds to the displayed graph without moving existing nodes. */
-export function extend(graph: Graph): void {
+export function extend(database: string, graph: Graph): void {
+  if (!isDrawn(database)) return;
   const known = drawing.peek();
   const nodes = new Map([...known.nodes, ...byCid(graph.nodes)].slice(0, DRAWN_MAX));
   const edges = within(nodes, [...known.edges.values(), ...graph.edges]);
   drawing.value = { nodes, edges, edition: known.edition };
 }
 
-export function remove(cid: string): void {
+export function remove(database: string, cid: string): void {
+  if (!isDrawn(database)) return;
   const { nodes, edges, edition } = drawing.peek();
   const left = new Map([...nodes].filter(([one]) => one !== cid));
   const joining = [...edges.values()].filter((edge) => edge.cid !== cid);
@@ -52,7 +68,8 @@ export function remove(cid: string): void {
 }
 
 /** Replaces a displayed entity with its current version. */
-export function renew(entity: Entity): void {
+export function renew(database: string, entity: Entity): void {
+  if (!isDrawn(database)) return;
   const { nodes, edges, edition } = drawing.peek();
   drawing.value = isEdge(entity)
     ? { nodes, edges: new Map(edges).set(entity.cid, entity), edition }
@@ -60,7 +77,8 @@ export function renew(entity: Entity): void {
 }
 
 /** Applies changefeed events to the displayed graph, including new edges between its nodes. */
-export function follow(changes: readonly Change[]): void {
+export function follow(database: string, changes: readonly Change[]): void {
+  if (!isDrawn(database)) return;
   const known = drawing.peek();
   const joining = changes.flatMap(({ op, entity }) =>
     op === "create_edge" && entity && isEdge(entity) ? [entity] : [],

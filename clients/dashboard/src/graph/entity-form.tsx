@@ -3,10 +3,10 @@
 import { useSignal } from "@preact/signals";
 import { type Entity, KotobaError, PreconditionFailed, type Value } from "kotoba-client";
 import { fromJson } from "kotoba-client/json";
-import { client } from "../client.js";
+import { clientOf } from "../client.js";
 import { CloseIcon } from "../icons.js";
 import { countAll } from "./contents.js";
-import { renew } from "./drawing.js";
+import { drawnDatabase, renew } from "./drawing.js";
 import { lineOf } from "./json.js";
 import { inReadingOrder, isEdge } from "./names.js";
 
@@ -146,10 +146,12 @@ async function write(entity: Entity, fields: readonly Field[], labels: string): 
     ([name, value]) => !before.has(name) || lineOf(before.get(name)) !== lineOf(value),
   );
   const properties = Object.fromEntries([...removed, ...changed]);
+  const database = drawnDatabase.peek();
+  const client = clientOf(database);
   const ifVersion = entity.version;
   if (isEdge(entity)) {
     await client.updateEdge(entity.cid, properties, { source: entity.source_cid, ifVersion });
-    renew(await client.getEdge(entity.cid, { source: entity.source_cid }));
+    renew(database, await client.getEdge(entity.cid, { source: entity.source_cid }));
     return;
   }
   const isRelabelled = labels !== entity.labels.join(", "); // a label may contain a comma
@@ -161,6 +163,6 @@ async function write(entity: Entity, fields: readonly Field[], labels: string): 
     labels: isRelabelled ? named : entity.labels,
     ifVersion,
   });
-  renew(await client.getNode(entity.cid));
+  renew(database, await client.getNode(entity.cid));
   if (isRelabelled) void countAll();
 }

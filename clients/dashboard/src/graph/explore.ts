@@ -2,10 +2,10 @@
 
 import { batch } from "@preact/signals";
 import type { Direction, Entity, Graph, Node } from "kotoba-client";
-import { client } from "../client.js";
-import { view } from "../query/state.js";
+import { clientOf, pageDatabase } from "../client.js";
+import { result, results, view } from "../query/state.js";
 import { goTo } from "../route.js";
-import { drawing, extend, selected } from "./drawing.js";
+import { draw, drawing, drawnDatabase, extend, isDrawn, selected } from "./drawing.js";
 import { edgesBetween, graphOf } from "./graphs.js";
 import { isEdge, isVirtual } from "./names.js";
 
@@ -19,15 +19,27 @@ export async function expand(
 ): Promise<void> {
   const node = drawing.peek().nodes.get(cid);
   if (node === undefined || isVirtual(node)) return;
-  const around = client.traverse(cid, { direction, edgeLabels: label, limit: NEIGHBOURS_MAX });
+  const database = drawnDatabase.peek();
+  const around = clientOf(database).traverse(cid, {
+    direction,
+    edgeLabels: label,
+    limit: NEIGHBOURS_MAX,
+  });
   const { nodes, edges } = await around.graph();
-  await add(nodes, edges);
+  await add(database, nodes, edges);
 }
 
-/** Adds a node or an edge, and selects it. */
+/** Adds a node or an edge of the page's database, and selects it. Another's result is closed. */
 export async function reveal(entity: Entity): Promise<void> {
-  if (isEdge(entity)) extend(await graphOf([entity]));
-  else await add([entity], []);
+  if (!isDrawn(pageDatabase))
+    batch(() => {
+      results.value = [];
+      result.value = undefined;
+      draw(pageDatabase, { nodes: [], edges: [] });
+    });
+  if (isEdge(entity)) extend(pageDatabase, await graphOf(pageDatabase, [entity]));
+  else await add(pageDatabase, [entity], []);
+  if (!isDrawn(pageDatabase)) return;
   batch(() => {
     goTo("graph");
     view.value = "graph";
@@ -36,9 +48,9 @@ export async function reveal(entity: Entity): Promise<void> {
 }
 
 /** Also adds the edges that join the new nodes with the drawn ones. */
-async function add(nodes: Node[], edges: Graph["edges"]): Promise<void> {
+async function add(database: string, nodes: Node[], edges: Graph["edges"]): Promise<void> {
   const drawn = drawing.peek().nodes;
   const added = nodes.filter(({ cid }) => !drawn.has(cid));
-  const joining = await edgesBetween(added, [...drawn.values(), ...added]);
-  extend({ nodes, edges: [...edges, ...joining.edges] });
+  const joining = await edgesBetween(database, added, [...drawn.values(), ...added]);
+  extend(database, { nodes, edges: [...edges, ...joining.edges] });
 }

@@ -1,7 +1,7 @@
 /** Completes the nodes and edges of a result to a graph that can be drawn. */
 
 import { type Edge, type Entity, type Graph, type Node, Timeout } from "kotoba-client";
-import { client } from "../client.js";
+import { clientOf } from "../client.js";
 import { number } from "../parts.js";
 import { DRAWN_MAX } from "./drawing.js";
 import { isEdge, isVirtual } from "./names.js";
@@ -13,30 +13,33 @@ const TIMEOUT_MS = 10_000;
 export type Completed = Graph & { readonly warning?: string | undefined };
 
 /** Adds the end nodes of the edges, or, if there are no edges, the edges between the nodes. */
-export async function graphOf(entities: readonly Entity[]): Promise<Completed> {
+export async function graphOf(database: string, entities: readonly Entity[]): Promise<Completed> {
   const edges = entities.filter(isEdge);
   const nodes = entities.filter((one): one is Node => !isEdge(one)).slice(0, DRAWN_MAX);
-  if (!edges.length) return { nodes, ...(await edgesBetween(nodes, nodes)) };
+  if (!edges.length) return { nodes, ...(await edgesBetween(database, nodes, nodes)) };
   const have = new Set(nodes.map(({ cid }) => cid));
   const ends = new Set(edges.flatMap(({ source_cid, target_cid }) => [source_cid, target_cid]));
   const missing = [...ends].filter((cid) => !have.has(cid)).slice(0, DRAWN_MAX - nodes.length);
-  const fetched = missing.length ? ((await client.getMany(missing)) as Node[]) : [];
+  const fetched = missing.length ? ((await clientOf(database).getMany(missing)) as Node[]) : [];
   return { nodes: [...nodes, ...fetched], edges };
 }
 
 /** Returns the edges that join one of `some` with one of `all`. */
 export async function edgesBetween(
+  database: string,
   some: readonly Node[],
   all: readonly Node[],
 ): Promise<Omit<Completed, "nodes">> {
   if (some.every(isVirtual)) return { edges: [] };
   const cidsOf = (nodes: readonly Node[]): string[] => nodes.map(({ cid }) => cid);
   try {
-    const rows = await client.using({ timeoutMs: TIMEOUT_MS }).cypher<{ r: Edge }>(
-      `MATCH (a)-[r]-${some === all ? ">" : ""}(b)
+    const rows = await clientOf(database)
+      .using({ timeoutMs: TIMEOUT_MS })
+      .cypher<{ r: Edge }>(
+        `MATCH (a)-[r]-${some === all ? ">" : ""}(b)
        WHERE elementId(a) IN $some AND elementId(b) IN $all RETURN r LIMIT ${EDGES_MAX + 1}`,
-      { some: cidsOf(some), all: cidsOf(all) },
-    );
+        { some: cidsOf(some), all: cidsOf(all) },
+      );
     const edges = rows.slice(0, EDGES_MAX).map(({ r }) => r);
     if (rows.length <= EDGES_MAX && !rows.truncated) return { edges };
     return {

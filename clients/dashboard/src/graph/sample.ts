@@ -2,10 +2,10 @@
 
 import { signal } from "@preact/signals";
 import type { Operation } from "kotoba-client";
-import { client } from "../client.js";
+import { client, DEFAULT_DATABASE, pageDatabase } from "../client.js";
 import { countAll } from "./contents.js";
 
-const KEPT = "kotoba.sample";
+const KEPT = pageDatabase === DEFAULT_DATABASE ? "kotoba.sample" : `kotoba.sample.${pageDatabase}`;
 
 /** Names with their positions in a 320 by 250 drawing. */
 export const PEOPLE = {

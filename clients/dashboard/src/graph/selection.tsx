@@ -2,11 +2,12 @@
 
 import { useSignal } from "@preact/signals";
 import type { Edge, Entity } from "kotoba-client";
-import { client } from "../client.js";
+import { clientOf } from "../client.js";
+import { hasDatabases } from "../databases.js";
 import { Confirm, CopyButton, count, Panel } from "../parts.js";
 import { encoding } from "../picture/encoding.js";
 import { type Details, details } from "./details.js";
-import { remove, selected } from "./drawing.js";
+import { drawnDatabase, remove, selected } from "./drawing.js";
 import { EntityForm } from "./entity-form.js";
 import { valueText } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
@@ -124,16 +125,19 @@ function Deletion({
   const isAlone = isEdge(entity) || edges === 0;
   const attached = edges === undefined ? "relationships" : count(edges, "relationship");
   const name = isEdge(entity) ? `this ${entity.label}` : nameOf(entity);
+  const database = drawnDatabase.value;
+  const place = hasDatabases.value ? ` from ${database}` : "";
   return (
     <Confirm
-      title={`Delete ${name}${isAlone ? "" : ` and its ${attached}`}?`}
+      title={`Delete ${name}${isAlone ? "" : ` and its ${attached}`}${place}?`}
       text="Its earlier versions stay readable for the retention period, one day by default."
       action="Delete"
       onConfirm={async () => {
+        const client = clientOf(database);
         await (isEdge(entity)
           ? client.deleteEdge(entity.cid, { source: entity.source_cid })
           : client.deleteNode(entity.cid, { detach: true }));
-        remove(entity.cid);
+        remove(database, entity.cid);
       }}
       onCancel={onDone}
     />

@@ -1,10 +1,11 @@
 /** Query page: sidebar, editor, result and selection panel. */
 
 import { useEffect, useMemo } from "preact/hooks";
+import { pageDatabase } from "../client.js";
 import { ClusterPanel, isPanelOpen } from "../cluster/panel.js";
 import { shown } from "../cluster/shown.js";
 import { isEmpty } from "../graph/contents.js";
-import { drawing, DRAWN_MAX, selected, selectedEntity } from "../graph/drawing.js";
+import { drawing, DRAWN_MAX, drawnDatabase, selected, selectedEntity } from "../graph/drawing.js";
 import { Empty } from "../graph/empty.js";
 import { expand } from "../graph/explore.js";
 import { textOf } from "../graph/json.js";
@@ -87,6 +88,7 @@ function Summary() {
       : count(rows.length, "row");
   return (
     <p class="summary" role="status">
+      {drawnDatabase.value !== pageDatabase && <b>In {drawnDatabase.value}: </b>}
       {changes && `${changes}. `}
       {size}
       {truncated && <b> · The result was truncated</b>}

@@ -9,10 +9,13 @@ import {
   type PlanStep,
   type Table,
 } from "kotoba-client";
+import { usedDatabase } from "../cypher/use-clause.js";
 import { number } from "../parts.js";
 
 export interface Result {
   readonly statement: string;
+  /** The database that the statement selected with `USE`, in place of the page's. */
+  readonly database?: string | undefined;
   readonly columns: readonly string[];
   readonly rows: readonly Readonly<Record<string, unknown>>[];
   /** A summary such as `2 nodes created, 1 property set`. Empty if nothing changed. */
@@ -26,7 +29,17 @@ export interface Result {
 export function resultOf(statement: string, table: Table): Result {
   const { columns, truncated, statistics, plan, notifications } = table;
   const changes = changesOf(table);
-  return { statement, columns, rows: table, changes, truncated, statistics, plan, notifications };
+  return {
+    statement,
+    database: usedDatabase(statement),
+    columns,
+    rows: table,
+    changes,
+    truncated,
+    statistics,
+    plan,
+    notifications,
+  };
 }
 
 function changesOf({ statistics }: Table): string {

@@ -2,7 +2,7 @@
 
 import { batch } from "@preact/signals";
 import { type Client, type Graph, KotobaError, ProblemError } from "kotoba-client";
-import { client } from "../client.js";
+import { client, pageDatabase } from "../client.js";
 import { offsetOf, type Statement, statementsIn } from "../cypher/script.js";
 import { countAll } from "../graph/contents.js";
 import { draw } from "../graph/drawing.js";
@@ -99,10 +99,11 @@ let wanted: Result | undefined;
 /** Displays one of the results `all`, in the view that suits it. */
 export async function show(chosen: Result, all = results.peek()): Promise<void> {
   wanted = chosen;
+  const { database = pageDatabase } = chosen;
   let graph: Graph | undefined;
   let warning: string | undefined;
   try {
-    ({ warning, ...graph } = await graphOf(entitiesIn(chosen.rows)));
+    ({ warning, ...graph } = await graphOf(database, entitiesIn(chosen.rows)));
   } catch (error) {
     if (!(error instanceof KotobaError)) throw error;
     warning = `The graph cannot be drawn: ${error.message}`;
@@ -112,7 +113,7 @@ export async function show(chosen: Result, all = results.peek()): Promise<void> 
     results.value = all;
     result.value = chosen;
     if (warning) messages.value = [...messages.peek(), { severity: "warning", text: warning }];
-    draw(graph ?? { nodes: [], edges: [] });
+    draw(database, graph ?? { nodes: [], edges: [] });
     const isSuitable = preferred === "json" || (graph !== undefined && isGraph(chosen));
     view.value = chosen.plan ? "plan" : isSuitable ? preferred : "table";
   });

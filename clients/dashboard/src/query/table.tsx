@@ -5,7 +5,7 @@ import { isEdge, isNode, isPath, type Node, type Path } from "kotoba-client";
 import { Fragment } from "preact";
 import { useMemo } from "preact/hooks";
 import { quoted } from "../cypher/quoting.js";
-import { drawing, extend, selected } from "../graph/drawing.js";
+import { drawing, drawnDatabase, extend, selected } from "../graph/drawing.js";
 import { lineOf, typedText } from "../graph/json.js";
 import { EdgeSymbol, NodeSymbol } from "../graph/looks.js";
 import { nameOf } from "../graph/names.js";
@@ -120,7 +120,8 @@ function PathValue({ path: { nodes, edges } }: { path: Path }) {
 
 function NodeButton({ node }: { node: Node }) {
   const choose = (): void => {
-    if (!drawing.value.nodes.has(node.cid)) extend({ nodes: [node], edges: [] });
+    if (!drawing.value.nodes.has(node.cid))
+      extend(drawnDatabase.value, { nodes: [node], edges: [] });
     selected.value = node.cid;
   };
   return (
