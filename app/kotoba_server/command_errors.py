@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-__all__ = ["CommandFailed", "Misused"]
+import sys
+
+__all__ = ["CommandFailed", "Misused", "warn"]
 
 
 class CommandFailed(Exception):
@@ -18,3 +20,8 @@ class Misused(CommandFailed):
 
     def __init__(self, message: str) -> None:
         super().__init__(message, exit_code=2)
+
+
+def warn(message: str) -> None:
+    """Print a warning to stderr, where it disturbs neither ``--json`` nor the exit code."""
+    print(f"warning: {message}", file=sys.stderr)

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import typer
 
 from kotoba_server.cli.options import AS_JSON, WATCH
-from kotoba_server.command_errors import Misused
+from kotoba_server.command_errors import Misused, warn
 
 __all__ = ["backup", "backups", "verify"]
 
@@ -115,6 +115,8 @@ def backups(
 
     if dry_run and expire is None:
         raise Misused("--dry-run goes with --expire")
+    if (expire or stop) and context.find_root().params.get("database"):
+        warn("--database does not limit --expire or --stop: they concern the whole target")
     if target is None:
         if (expire, rows, cluster) != (None, None, None):
             raise Misused("--expire, --rows and --cluster need a target")

@@ -24,7 +24,7 @@ from kotoba_server.cli.standby import standby
 from kotoba_server.cli.transactions import transactions_app
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.connect import connect
-from kotoba_server.connection.database import use_database
+from kotoba_server.connection.database import use_database, use_options
 
 __all__ = ["client_app"]
 
@@ -114,6 +114,7 @@ def _client(
         raise Misused(f"{command} concerns every database; leave out --database")
     if len(set(database or ())) > 1 and command != "keys":
         raise Misused("give --database only once")
+    context.call_on_close(lambda: use_options({}))
     context.obj = connect(context.params)
     if database and command == "import":
         names = [argument.partition("=")[0] for argument in context.meta["arguments"]]

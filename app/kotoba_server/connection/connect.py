@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from kotoba_server.client_settings import ClientSettings, SettingError
-from kotoba_server.command_errors import CommandFailed
+from kotoba_server.client_settings import ClientSettings, SettingError, option_of
+from kotoba_server.command_errors import CommandFailed, warn
 from kotoba_server.connection.credentials import Credentials, use_credentials
-from kotoba_server.connection.database import use_database
+from kotoba_server.connection.database import use_database, use_options
 
 __all__ = ["connect"]
 
@@ -30,6 +30,7 @@ def connect(given: Mapping[str, Any], *, may_prompt: bool = True) -> str:
     use_credentials(chosen if may_prompt or chosen.keys() != {"user"} else {})
     use_database(settings.database)
     urls = [re.sub("//.*@", "//", url) for url in settings.urls]  # messages show them
+    use_options(_repeated_options(given, urls, chosen))
     if settings.tls_ca is not None:
         from kotoba_server.connection.tls_trust import trust
 
@@ -41,10 +42,26 @@ def connect(given: Mapping[str, Any], *, may_prompt: bool = True) -> str:
     return first_in_reach(urls)
 
 
+def _repeated_options(
+    given: Mapping[str, Any], urls: list[str], chosen: Credentials
+) -> dict[str, str]:
+    """Return the options of the command line, without a password. Variables need no repetition."""
+    values = {
+        name: given.get(name) for name in ("url", "tls_ca", "key_file", "user", "password_file")
+    }
+    if typed := values["url"]:
+        values["url"] = ",".join(urls)
+        if "@" in "".join(typed) and "user" in chosen:
+            values |= {"user": chosen["user"], "key_file": None, "password_file": None}
+    return {option_of(name): str(value) for name, value in values.items() if value}
+
+
 def _credentials(settings: ClientSettings, given: Mapping[str, Any]) -> Credentials:
     """Choose the credentials: those in a URL, then of an option, then a key, then a user."""
     for url in map(urlsplit, settings.urls):
         if url.username:
+            if given.get("key_file") or given.get("user") not in (None, unquote(url.username)):
+                warn("the URL names a user, so --user and --key-file are ignored")
             return {"user": unquote(url.username), "password": unquote(url.password or "")}
     if given.get("user") and given.get("key_file"):
         raise SettingError("--user does not go with --key-file")

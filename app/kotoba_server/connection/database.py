@@ -1,10 +1,32 @@
-"""The process-wide database, which ``--database`` and ``:use`` select."""
+"""The process-wide database, which ``--database`` and ``:use`` select, and suggested commands.
+
+A suggested command repeats the options that chose the cluster, the credentials and the database.
+Without them it would act on ``neo4j`` of the local cluster.
+"""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import re
+import shlex
+from collections.abc import Mapping
+from typing import Final, NamedTuple
 
-__all__ = ["database", "is_database_optional", "program", "use_database"]
+__all__ = [
+    "addressed",
+    "cluster_program",
+    "database",
+    "is_database_optional",
+    "program",
+    "use_database",
+    "use_options",
+]
+
+_SUGGESTION: Final = re.compile(
+    r"\bkotoba(?= (?:(?P<of_database>restore|partitions|indexes)"
+    r"|--database|members|issues|status|rebalance|backups?|keys"
+    r"|standby (?:status|stop(?= --empty|$)))\b)"
+)
+"""Messages suggest the other forms of ``standby`` for the other cluster."""
 
 
 class _Choice(NamedTuple):
@@ -13,6 +35,7 @@ class _Choice(NamedTuple):
 
 
 _current = [_Choice(None, is_optional=False)]
+_options: dict[str, str] = {}
 
 
 def use_database(name: str | None, *, is_optional: bool = False) -> None:
@@ -29,6 +52,25 @@ def is_database_optional() -> bool:
     return _current[0].is_optional
 
 
+def use_options(options: Mapping[str, str]) -> None:
+    """Set the options that suggested commands repeat, by flag. None may hold a secret."""
+    _options.clear()
+    _options.update(options)
+
+
+def cluster_program(url: str | None = None) -> str:
+    """Return the beginning of a suggested command for the same cluster, or its server ``url``."""
+    options = _options if url is None else _options | {"--url": url}
+    return shlex.join(["kotoba", *(word for option in options.items() for word in option)])
+
+
+def addressed(advice: str) -> str:
+    """Add the options to each command in ``advice``, which may come from a server."""
+    return _SUGGESTION.sub(
+        lambda found: program() if found["of_database"] else cluster_program(), advice
+    )
+
+
 def program() -> str:
     """Return the beginning of a suggested command, so that it concerns the same database."""
-    return "kotoba" if database() is None else f"kotoba --database {database()}"
+    return cluster_program() + (f" --database {database()}" if database() else "")

@@ -15,7 +15,7 @@ from kotoba_client.database_paths import path_in
 from kotoba_client.routing import ANSWER_S_MAX
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.credentials import credentials
-from kotoba_server.connection.database import database
+from kotoba_server.connection.database import addressed, cluster_program, database
 from kotoba_server.connection.tls_trust import tls_for
 
 __all__ = ["failure_line", "first_in_reach", "listens_at", "request"]
@@ -25,8 +25,6 @@ _PROBE_S: Final = 1.0
 
 _ADVICE: Final = {
     "unauthorized": "; use kotoba --user NAME or --key-file FILE, or set KOTOBA_API_KEY",
-    "password_change_required": "; change it: kotoba --user NAME cypher --change-password",
-    "no_leader": "; who is missing: kotoba members",
     "forbidden": "; an admin makes one: kotoba keys create NAME --role ROLE",
 }
 """Hints by error code, where another command helps."""
@@ -117,7 +115,7 @@ def failure_line(error: KotobaError) -> str:
     told = [mistake for mistake in problem.errors or () if mistake.why not in problem.detail]
     where = "; ".join(f"{mistake.where}: {mistake.why}" for mistake in told[:3])
     return (
-        f"{problem.code or 'not a kotoba response'}: {problem.detail}"
+        f"{problem.code or 'not a kotoba response'}: {addressed(problem.detail)}"
         + (f" ({where})" if where else "")
         + (f" (retry in {error.retry_after_s:g} s)" if error.retry_after_s else "")
         + _advice(problem.code, problem.detail)
@@ -130,6 +128,10 @@ def _advice(code: str, detail: str) -> str:
         return "; choose another with --database NAME, also if that is your home database"
     if code in ("unauthorized", "forbidden") and "user" in credentials():
         return ""  # the hints are about keys
+    if code == "no_leader":
+        return f"; who is missing: {cluster_program()} members"
+    if code == "password_change_required":
+        return f"; change it: {cluster_program()} cypher --change-password"
     return _ADVICE.get(code, "")
 
 

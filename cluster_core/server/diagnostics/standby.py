@@ -98,5 +98,5 @@ def follower_silent(facts: Facts) -> Iterator[Issue]:
                 summary=f"the standby {pin.name.removeprefix(STANDBY_PIN_PREFIX)} has not "
                 f"confirmed the last {duration(pin.age_s)}",
                 action="Check there whether it is still copying, is blocked, or was promoted",
-                command="kotoba standby status",
+                command="kotoba --url STANDBY:PORT standby status",
             )

@@ -64,6 +64,8 @@ def test_a_database_is_imported_backed_up_cloned_and_restored_after_a_drop(tmp_p
 
         httpx.delete(f"{url}/v1/databases/shop", timeout=60).raise_for_status()
         assert "gets only copy, stock" in kotoba(f"backup {target} --databases stock,copy")
+        assert "no job backs up neo4j" in kotoba("-d neo4j backups")
+        assert "none of these has the database crm" in kotoba(f"-d crm backups {target}")
         listing = kotoba(f"backups {target}")
         assert "shop, until" in listing
         assert "can be restored, except" in listing
@@ -74,6 +76,6 @@ def test_a_database_is_imported_backed_up_cloned_and_restored_after_a_drop(tmp_p
         for page in target.glob("*/*-full/*.car.zst"):
             page.unlink()
         blocked = kotoba(f"--database stock restore {target}", code=1)
-        assert "kotoba --database stock restore --give-up" in blocked
+        assert f"kotoba --url {url} --database stock restore --give-up" in blocked
         assert "nothing is left" in kotoba("--database stock restore --give-up")
         assert httpx.get(f"{url}/v1/databases/stock/restore").status_code == 404

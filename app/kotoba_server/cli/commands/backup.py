@@ -16,6 +16,7 @@ from kotoba_server.cli.commands.client import print_json
 from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, duration, page, show, table
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.database import addressed, cluster_program, database
 from kotoba_server.connection.single_request import request
 from kotoba_server.importer.progress import Meter, metered
 
@@ -51,21 +52,22 @@ def back_up(url: str, body: _Json, *, wait: bool, as_json: bool) -> None:
             with metered() as meter:
                 job, backup = _follow(url, job["id"], backup, meter)
         except KeyboardInterrupt:
-            raise CommandFailed(f"interrupted; {_GOES_ON}", exit_code=130) from None
+            raise CommandFailed(f"interrupted; {addressed(_GOES_ON)}", exit_code=130) from None
+    stop = f"{cluster_program()} backups --stop {job['id']}"
     if backup["state"] == "failed":
-        stays = f"; its schedule stays until kotoba backups --stop {job['id']}"
+        stays = f"; its schedule stays until {stop}"
         raise CommandFailed(f"there is no backup: {backup['detail']}{stays * bool(job['every_s'])}")
     if as_json:
         print_json({"job": job["id"], "target": job["target"], **backup})
         return
-    print(_result(job, backup) if wait else f"it is accepted, and {_GOES_ON}")
+    print(_result(job, backup) if wait else f"it is accepted, and {addressed(_GOES_ON)}")
     if chosen := job.get("databases"):
         print(f"this target gets only {', '.join(chosen)}; --databases '*' selects all")
     elif len(names := _online_databases(url)) > 1:
         listed = f": {', '.join(names)}" * (len(names) <= _NAMES_SHOWN_MAX)
         print(f"this target gets all {len(names):,} databases{listed}")
     if job["every_s"]:
-        print(f"job {job['id']}: {_schedule(job)}, until kotoba backups --stop {job['id']}")
+        print(f"job {job['id']}: {_schedule(job)}, until {stop}")
     if job["doubt"]:
         print(f"but {job['doubt']}", file=sys.stderr)
 
@@ -75,7 +77,7 @@ def _online_databases(url: str) -> list[str]:
         listed = request(url, "GET", "/v1/databases")["databases"]
     except CommandFailed:  # an older server lacks the route, and the backup stands anyway
         return []
-    return [database["name"] for database in listed if database["state"] == "online"]
+    return [entry["name"] for entry in listed if entry["state"] == "online"]
 
 
 def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Json]:
@@ -86,7 +88,9 @@ def _follow(url: str, id: str, backup: _Json, meter: Meter) -> tuple[_Json, _Jso
             raise CommandFailed(f"there is no backup: the job {id} was stopped")
         found = [one for one in job["backups"] if one["number"] == backup["number"]]
         if not found:
-            raise CommandFailed("later backups have taken its place in the list: kotoba backups")
+            raise CommandFailed(
+                f"later backups have taken its place in the list: {cluster_program()} backups"
+            )
         (backup,) = found
         if backup["ended_at"] is not None:
             return job, backup
@@ -108,7 +112,7 @@ def _jobs(url: str, meter: Meter) -> list[_Json]:
             return jobs
         except CommandFailed as error:
             if time.monotonic() > deadline:
-                raise CommandFailed(f"{error}; {_GOES_ON}") from None
+                raise CommandFailed(f"{error}; {addressed(_GOES_ON)}") from None
             meter.waiting(str(error))
         time.sleep(LOOK_EVERY_S)
 
@@ -151,7 +155,11 @@ def _page(answer: _Json) -> RenderableType:
                 f"{backup['rows']:,}",
                 size(backup["bytes"]),
             )
-    return page([notice for job in answer["jobs"] for notice in _notices(job)], made)
+    notices = [notice for job in answer["jobs"] for notice in _notices(job)]
+    name = database()
+    if name and not any(name in (job.get("databases") or [name]) for job in answer["jobs"]):
+        notices.insert(0, Notice(f"no job backs up {name}", "red"))
+    return page(notices, made)
 
 
 def _notices(job: _Json) -> Iterator[Notice]:

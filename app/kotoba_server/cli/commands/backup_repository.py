@@ -89,6 +89,8 @@ def _notices(
         notices = [Notice(text, "green")]
     if len(orphans) == len(found.backups):
         notices = [Notice(f"{repository.target.url} has nothing that can be restored", "yellow")]
+    elif (name := _chosen()) and not any(name in backup.databases for backup in found.backups):
+        notices = [Notice(f"none of these has the database {name}", "red")]
     notices += [Notice(f"in {folder}, {why}", "red") for folder, why in found.damaged.items()]
     notices += _database_notices(found.backups)
     if orphans:

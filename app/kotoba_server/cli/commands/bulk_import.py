@@ -20,7 +20,12 @@ import orjson
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.connection.credentials import credentials
-from kotoba_server.connection.database import database, is_database_optional, use_database
+from kotoba_server.connection.database import (
+    cluster_program,
+    database,
+    is_database_optional,
+    use_database,
+)
 from kotoba_server.importer.ledger import Ledger, LedgerFailed
 from kotoba_server.importer.loading.bulk_load import CHUNK_ROWS as PAGE_ROWS
 from kotoba_server.importer.loading.bulk_load import PAGES_AT_ONCE, BulkLoad
@@ -155,7 +160,8 @@ async def _fall_back_to_only_database(api: Api, meter: Meter) -> None:
         if database() != "neo4j":
             meter.note(
                 f"warning: there is no database {database()}; importing into neo4j, the only one. "
-                f"For a separate graph, first run: kotoba databases create {database()}"
+                "For a separate graph, first run: "
+                f"{cluster_program()} databases create {database()}"
             )
         use_database(None)
 

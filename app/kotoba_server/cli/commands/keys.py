@@ -14,6 +14,7 @@ from rich.table import Table
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.credentials import credentials
+from kotoba_server.connection.database import cluster_program
 from kotoba_server.connection.single_request import request
 
 __all__ = ["create", "revoke", "show"]
@@ -51,7 +52,7 @@ def show(url: str, *, as_json: bool) -> None:
     if not answer["keys"]:
         console().print(
             f"there are no keys{'' if credentials() else ': every client may do everything'}; "
-            "the first is made with\n  kotoba keys create NAME --role admin"
+            f"the first is made with\n  {cluster_program()} keys create NAME --role admin"
         )
         return
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 from rich.console import Console, RenderableType
 from rich.text import Text
@@ -12,6 +12,7 @@ from rich.text import Text
 from kotoba_server.cli.commands.client import console
 from kotoba_server.cli.commands.views import Notice, duration, names, page, show, table
 from kotoba_server.command_errors import CommandFailed, Misused
+from kotoba_server.connection.database import cluster_program
 from kotoba_server.connection.single_request import request
 
 __all__ = ["change", "give_up", "keep", "list_members", "remove"]
@@ -37,16 +38,16 @@ def list_members(url: str, *, as_json: bool, watch: bool) -> None:
     def view(_: Console) -> RenderableType:
         members = request(url, "GET", "/v1/members")["members"]
         waiting = [one for one in members if one["state"] in ("draining", "lost")]
-        notices = _notices(members) or [_verdict(url, members)]
+        notices = _notices(url, members) or [_verdict(url, members)]
         return page([*notices, *_pause(url, waiting)], _table(members))
 
     show(lambda: request(url, "GET", "/v1/members"), view, as_json=as_json, watch=watch)
 
 
-def _notices(members: list[Member]) -> list[Notice]:
+def _notices(url: str, members: list[Member]) -> list[Notice]:
     """Return notices about unusual states, most severe first."""
     silent = [one for one in members if one["heard"] == "failed" and one["state"] != "lost"]
-    notices = [_silence(silent, members)] if silent else []
+    notices = [_silence(url, silent, members)] if silent else []
     slow = [one["node_id"] for one in members if one["heard"] == "suspected"]
     if slow:
         notices.append(Notice(f"{names(slow)} just stopped answering", "yellow"))
@@ -64,15 +65,16 @@ def _verdict(url: str, members: list[Member]) -> Notice:
     return Notice(f"{_count(members)}, but the cluster is not healthy", "yellow", advice)
 
 
-def _silence(silent: list[Member], members: list[Member]) -> Notice:
+def _silence(url: str, silent: list[Member], members: list[Member]) -> Notice:
     who, first = names([one["node_id"] for one in silent]), silent[0]
     if 2 * len(silent) >= len(members) > 2:
+        other = f"{urlsplit(url).scheme}://{first['address']}"
         return Notice(
             f"{who} do not answer this server: is it cut off, or are they down?",
             "red",
             (
                 "ask one of them:",
-                f"kotoba --url http://{first['address']} members",
+                f"{cluster_program(other)} members",
                 "if they are permanently lost: kotoba-cluster recover --help",
             ),
         )

@@ -14,6 +14,7 @@ from cluster_core.common.hlc import parse_timestamp, rfc3339, wall_of
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api
+from kotoba_server.connection.database import addressed, cluster_program
 from kotoba_server.connection.single_request import request
 
 __all__ = ["begin", "change", "show"]
@@ -69,7 +70,7 @@ def _awaited(url: str, status: Status, is_over: Callable[[Status], bool]) -> Sta
     try:
         return asyncio.run(poll(status))
     except KeyboardInterrupt:
-        why = "interrupted; the cluster goes on, and kotoba standby status shows it"
+        why = f"interrupted; the cluster goes on, and {cluster_program()} standby status shows it"
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
 
 
@@ -80,7 +81,7 @@ def _print(status: Status, *, as_json: bool) -> None:
     for line in (*_status_lines(status), *_database_lines(status)):
         console().print(line, markup=False)
     if status["problem"]:
-        console().print(status["problem"], style="yellow", markup=False)
+        console().print(addressed(status["problem"]), style="yellow", markup=False)
 
 
 def _status_lines(status: Status) -> list[str]:

@@ -15,6 +15,7 @@ from rich.text import Text
 
 from cluster_core.common import levels
 from kotoba_client.temporal import KINDS
+from kotoba_server.connection.database import cluster_program
 
 __all__ = ["print_events_line", "print_result", "print_rows", "print_status", "size"]
 
@@ -56,7 +57,7 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
     for caution in cautions:
         console.print(Text(f"  {status['node_id']}: {caution}", "yellow"), soft_wrap=True)
     if cautions or not healthy:
-        console.print("  what to do: kotoba issues")
+        console.print(f"  what to do: {cluster_program()} issues")
     console.print()
     nodes, replication = membership["nodes"], status["replication"]
     members = _members_table(nodes, replication, whole=True)

@@ -20,6 +20,7 @@ from rich.text import Text
 
 from kotoba_server.cli.commands.client import Output, console, print_json
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.connection.database import addressed
 
 __all__ = ["Notice", "duration", "names", "page", "show", "table"]
 
@@ -39,7 +40,7 @@ def page(notices: Sequence[Notice], *parts: RenderableType) -> Group:
     lines: list[RenderableType] = []
     for notice in notices:
         lines.append(Text(notice.text, f"bold {notice.style}".strip()))
-        lines += [Text(f"  {line}") for line in notice.advice]
+        lines += [Text(f"  {addressed(line)}") for line in notice.advice]
     return Group(*lines, *(part for some in parts for part in ("", some)))
 
 
