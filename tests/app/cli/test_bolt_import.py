@@ -11,6 +11,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 from neo4j import Session
+from neo4j.exceptions import ServiceUnavailable, TransientError
 
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -319,6 +320,88 @@ def test_values_that_cannot_be_stored_are_listed(source, target, copy, monkeypat
     code, said = copy()
     assert (code, "2 values of the property score, first on the node" in said) == (3, True)
     assert target.cypher("MATCH (n) RETURN properties(n) AS p") == [{"p": {"kept": 1}}] * 2
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("options", ["", "--bulk"])
+def test_only_the_values_that_make_an_entity_too_large_are_left_out(
+    source, target, copy, monkeypatch, options
+):
+    source.cypher("CREATE (a:A)-[:R]->(a)")
+    sent = {"huge": "x" * 9_000_000, "floats": [1.0] * 120_000, "fits": "é" * 520_000}
+    line = snapshot._Rows._line
+    monkeypatch.setattr(
+        snapshot._Rows,
+        "_line",
+        lambda rows, row, owner: line(rows, row | {"properties": dict(sent)}, owner),
+    )
+    code, said = copy(options)
+    assert (code, "leaving out 2 values of the property huge" in said) == (3, True), said
+    kept = target.cypher("MATCH (n)-[r]->() RETURN keys(n) + keys(r) AS names")
+    assert kept == [{"names": ["fits", "fits"]}]
+
+
+@pytest.mark.full
+def test_a_transient_error_and_a_connection_lost_during_the_load_are_retried(
+    source, copy, monkeypatch
+):
+    source.cypher(RING)
+    failures, connect, finish = [], Session._connect, snapshot.Snapshot.finish
+    listing = Connection.listing
+
+    def failing(session, *arguments, **options):
+        if failures:
+            raise failures.pop()
+        connect(session, *arguments, **options)
+
+    def after(error, function):
+        return lambda *arguments, **options: (
+            failures.append(error) or function(*arguments, **options)
+        )
+
+    monkeypatch.setattr(Session, "_connect", failing)
+    monkeypatch.setattr(Connection, "listing", after(TransientError(), listing))
+    monkeypatch.setattr(snapshot.Snapshot, "finish", after(ServiceUnavailable("No data"), finish))
+    code, said = copy()
+    assert (code, failures, "not carried over" in said) == (0, [], False), said
+
+
+@pytest.mark.full
+def test_the_schema_of_memgraph_is_copied(target, copy, monkeypatch):
+    indexes = [
+        ("label", "P", None),
+        ("label+property", "P", ["id"]),
+        ("label+property", "P", ["a", "b"]),
+        ("edge-type+property", "R", "since"),
+        ("point", "P", "home"),
+    ]
+    constraints = [
+        ("unique", "P", ["id"], ""),
+        ("exists", "P", "a", ""),
+        ("data_type", "P", "b", "LOCAL DATE TIME"),
+    ]
+    listings = {
+        "SHOW INDEX INFO": (("index type", "label", "property"), indexes),
+        "SHOW CONSTRAINT INFO": (
+            ("constraint type", "label", "properties", "data_type"),
+            constraints,
+        ),
+    }
+
+    def listing(_, *statements, database=None):
+        columns, rows = listings.get(statements[-1], ((), ()))
+        return [dict(zip(columns, row, strict=True)) for row in rows]
+
+    monkeypatch.setattr(Connection, "listing", listing)
+    code, said = copy()
+    assert (code, "3 constraints" in said) == (0, True), said
+    shown = target.cypher("SHOW INDEXES YIELD type, entityType, properties")
+    assert {(row["type"], row["entityType"], *row["properties"]) for row in shown} == {
+        ("RANGE", "NODE", "id"),
+        ("RANGE", "NODE", "a", "b"),
+        ("RANGE", "RELATIONSHIP", "since"),
+        ("POINT", "NODE", "home"),
+    }
 
 
 def test_a_source_without_element_ids_or_show_commands_is_copied(source, target, copy, monkeypatch):

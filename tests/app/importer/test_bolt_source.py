@@ -2,8 +2,10 @@
 
 import subprocess
 import sys
+from uuid import UUID
 
 import pytest
+from neo4j.exceptions import TransientError
 from neo4j.vector import Vector
 
 from kotoba_server.cli import run
@@ -159,3 +161,44 @@ def test_what_has_no_counterpart_is_listed():
     ]
     assert schema.remarks[0].startswith("vector.future = True of the index near")
     assert schema.remarks[1:] == ["users: ada, neo4j", "roles: clerk", "triggers: stamp"]
+
+
+def test_uuids_become_strings_also_in_lists_and_type_constraints():
+    text = "00000000-0000-0000-0000-00000000002a"
+    assert (json_of(UUID(text)), json_of([UUID(text)])) == (text, [text])
+    typed = row("typed", "NODE_PROPERTY_TYPE", propertyType="UUID")
+    schema = read_schema(Listings({"SHOW CONSTRAINTS": [typed]}))
+    assert statements(schema)["typed"].endswith("IS :: STRING")
+
+
+@pytest.mark.parametrize("owner", [{"owningConstraint": "key"}, {"uniqueness": "UNIQUE"}])
+def test_a_constraint_that_only_its_index_reveals_is_missing(owner):
+    schema = read_schema(Listings({"SHOW INDEXES": [row("key", "RANGE", **owner)]}))
+    assert [line.partition(":")[0] for line in schema.omitted] == ["the constraint key"]
+
+
+@pytest.mark.parametrize(("quantization", "is_enabled"), [("NONE", False), ("SCALAR", True)])
+def test_the_vector_indexes_of_neo4j_2026_are_reduced_or_explained(quantization, is_enabled):
+    options = {"indexConfig": {"vector.quantization.type": quantization}}
+    indexes = [
+        row("filtered", "VECTOR", properties=["vector", "year"], options=options),
+        row("wide", "VECTOR", labelsOrTypes=["A", "B"], options=options),
+    ]
+    schema = read_schema(Listings({"SHOW INDEXES": indexes, "SHOW CONSTRAINTS": []}))
+    (index,) = schema.definitions
+    assert " ON (e.`vector`) " in index.statement
+    assert index.config == {"vector.quantization.enabled": is_enabled}
+    assert schema.remarks == ["the filter properties of the index filtered: `year`"]
+    assert schema.omitted[0].endswith("create one for each of `A`, `B`")
+
+
+def test_users_that_cannot_be_listed_are_only_a_remark():
+    class WithoutSystem(Listings):
+        def listing(self, *statements, database=None):
+            if database == "system":
+                raise TransientError
+            return []
+
+    schema = read_schema(WithoutSystem({}))
+    assert schema.omitted == []
+    assert schema.remarks[0] == "users, if any: the source failed to list them"

@@ -1,8 +1,8 @@
 """``kotoba import --from``: copies a running Bolt database. Its exit codes are those of an import.
 
-The steps are: take a snapshot of the source, import its files, create indexes and constraints, and
-compare counts. A later run continues with the same snapshot for as long as the target may have rows
-of it, so it writes no row twice, whatever has happened to the source.
+The steps are: read the schema and a snapshot of the source, import its files, create indexes and
+constraints, and compare counts. A later run continues with the same snapshot for as long as the
+target may have rows of it, so it writes no row twice, whatever has happened to the source.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 from rich.console import Console
 from rich.table import Table
 
+from cluster_core.common.config import LimitConfig
 from kotoba_server.cli.commands.bulk_import import (
     INCOMPLETE,
     load,
@@ -29,7 +30,7 @@ from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api
 from kotoba_server.connection.database import database, program
 from kotoba_server.importer.bolt_source.address import Address, address_of
-from kotoba_server.importer.bolt_source.connection import Connection, connected
+from kotoba_server.importer.bolt_source.connection import Connection, connected, retried
 from kotoba_server.importer.bolt_source.counts import (
     Compared,
     Tally,
@@ -63,6 +64,8 @@ _OPTIONS: Final = frozenset(
 )
 """The options that apply; the others concern files."""
 _DATABASE_ID: Final = "CALL db.info() YIELD id RETURN id"
+_ENTITY_BYTES_CEILING: Final = 4 << 20
+"""Assumed of a server that does not report its limit, so that no value that fits is left out."""
 
 
 class _Report(NamedTuple):
@@ -150,15 +153,29 @@ class _Copy:
         began = time.monotonic()
         source_ids = (str(row["id"]) for row in self._source.listing(_DATABASE_ID) or ())
         manifest = asyncio.run(self._manifest(next(source_ids, None)))
-        if not manifest.read_at:
-            with metered(quiet=self._options.as_json) as meter:
-                self._snapshot.take(self._source, manifest, meter)
-        outcome = Outcome([], [], 0.0, 0, 0) if manifest.is_loaded else self._load(manifest)
         schema = read_schema(self._source)
+        if not manifest.read_at:
+            self._take_snapshot(manifest, schema)
+        outcome = Outcome([], [], 0.0, 0, 0) if manifest.is_loaded else self._load(manifest)
         created, in_target = asyncio.run(self._finish(schema))
-        counts = compared(count_source(self._source), in_target, manifest.existing)
+        in_source = retried(lambda: count_source(self._source))
+        counts = compared(in_source, in_target, manifest.existing)
         outcome = outcome._replace(seconds=time.monotonic() - began)
         return _Report(manifest, outcome, counts, schema, created)
+
+    def _take_snapshot(self, manifest: Manifest, schema: Schema) -> None:
+        """Read the graph, and announce what will be missing before the long load."""
+        entity_bytes_max = asyncio.run(self._entity_bytes_max())
+        with metered(quiet=self._options.as_json) as meter:
+            self._snapshot.take(self._source, manifest, meter, entity_bytes_max)
+            for omission in (*manifest.omitted, *schema.omitted):
+                meter.note(f"leaving out {printable(omission)}")
+
+    async def _entity_bytes_max(self) -> int:
+        if self._options.initial:  # A bulk load applies the default limits.
+            return LimitConfig().entity_bytes_max
+        async with target_of(self._url, self._options) as (api, _):
+            return int(api.status.get("entity_bytes_max", _ENTITY_BYTES_CEILING))
 
     async def _manifest(self, source_id: str | None) -> Manifest:
         """Return the manifest of the import to resume, or a new one. Raises CommandFailed."""

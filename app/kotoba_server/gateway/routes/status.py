@@ -31,6 +31,7 @@ _REPORTED_LIMITS: Final = (
     "cypher_timeout_ms",
     "cypher_timeout_ms_max",
     "batch_operations_max",
+    "entity_bytes_max",
     "body_bytes_max",
 )
 

@@ -102,6 +102,9 @@ class ClusterStatus(ResponseModel):
     batch_operations_max: Annotated[
         int | None, Field(description="The most operations that this server takes in one batch.")
     ] = None
+    entity_bytes_max: Annotated[
+        int | None, Field(description="The largest stored size of a node or edge.")
+    ] = None
     body_bytes_max: Annotated[
         int | None, Field(description="The largest request body, other than Cypher.")
     ] = None

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, TypeVar
 
 from neo4j import READ_ACCESS, Driver, GraphDatabase, Session, Transaction
 from neo4j.exceptions import AuthError, ClientError, DatabaseError, DriverError, Neo4jError
@@ -18,9 +20,10 @@ from kotoba_server.importer.bolt_source.address import PASSWORD_VARIABLE, Addres
 from kotoba_server.importer.bolt_source.driver import unusable_driver
 from kotoba_server.importer.bolt_source.values import DECODERS
 
-__all__ = ["Connection", "Listing", "connected"]
+__all__ = ["Connection", "Listing", "connected", "retried"]
 
 Listing = list[dict[str, Any]]
+T = TypeVar("T")
 
 _DEFAULT_USER: Final = "neo4j"
 _FETCH_ALL: Final = -1
@@ -31,6 +34,21 @@ _TIMEOUT_S: Final = 7 * 86_400.0
 """Replaces the source's default timeout, which is meant for everyday transactions. Neo4j 4.2 to 5.2
 keep their own if it is shorter.
 """
+_CONNECTION_LIFETIME_S: Final = 60.0
+"""An older connection is not reused: a gateway may have dropped it silently during the load."""
+_RETRY_PAUSES_S: Final = (0.0, 0.5, 2.0)
+
+
+def retried(read: Callable[[], T]) -> T:
+    """Call ``read`` again after a lost connection or a transient error. The driver reconnects."""
+    for pause_s in _RETRY_PAUSES_S:
+        try:
+            return read()
+        except (DriverError, Neo4jError) as error:
+            if not error.is_retryable():
+                raise
+        time.sleep(pause_s)
+    return read()
 
 
 class Connection:
@@ -44,8 +62,7 @@ class Connection:
         """Return the rows of the first statement that the source knows and allows, if any."""
         for statement in statements:
             try:
-                with self._session(database) as session:
-                    return session.run(statement).data()
+                return retried(partial(self._rows, statement, database))
             except AuthError:
                 raise
             except (ClientError, DatabaseError):
@@ -67,6 +84,10 @@ class Connection:
             except BaseException:
                 kill()  # A rollback would first receive all remaining records.
                 raise
+
+    def _rows(self, statement: str, database: str | None) -> Listing:
+        with self._session(database) as session:
+            return session.run(statement).data()
 
     def _session(self, database: str | None = None) -> Session:
         return self._driver.session(
@@ -111,7 +132,10 @@ def _verified(address: Address) -> Driver:
     # Our context also has the authorities of --tls-ca.
     tls: Any = {} if scheme == address.scheme else {"ssl_context": tls_for("https:")}
     auth = None if address.user is None else (address.user, address.password or "")
-    driver = GraphDatabase.driver(f"{scheme}://{address.server}{address.query}", auth=auth, **tls)
+    url = f"{scheme}://{address.server}{address.query}"
+    driver = GraphDatabase.driver(
+        url, auth=auth, max_connection_lifetime=_CONNECTION_LIFETIME_S, **tls
+    )
     try:
         with driver.session(database=address.database, default_access_mode=READ_ACCESS) as session:
             session.run("RETURN 1").consume()

@@ -13,11 +13,14 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
+from neo4j.exceptions import DriverError, Neo4jError
+
 from cluster_core.errors import InvalidRequest
 from cluster_core.search.kinds import normalized_config
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.importer.bolt_source.connection import Connection, Listing
+from kotoba_server.importer.bolt_source.memgraph import in_neo4j_columns
 from kotoba_server.importer.progress import Meter
 
 __all__ = ["Schema", "create_schema", "read_schema"]
@@ -35,6 +38,11 @@ _REQUIREMENTS: Final = {
 """By the end of a constraint's type, whose beginning differs between releases."""
 _PROPERTY_TYPE: Final = re.compile(r"[A-Z0-9 <>()|]+")
 _BUILT_IN_ROLES: Final = {"PUBLIC", "admin", "architect", "editor", "publisher", "reader", "writer"}
+_ADMINISTRATION: Final = (
+    ("users", "SHOW USERS", "system", "user"),
+    ("roles", "SHOW ROLES", "system", "role"),
+    ("triggers", "CALL apoc.trigger.list()", None, "name"),
+)
 _TIMEOUT_MS: Final = 50_000
 _REFUSED: Final = (HTTPStatus.CONFLICT, HTTPStatus.UNPROCESSABLE_ENTITY)
 
@@ -65,14 +73,24 @@ class _Unsupported(Exception):
 
 def read_schema(connection: Connection) -> Schema:
     schema = Schema()
-    indexes = connection.listing("SHOW INDEXES YIELD *", "SHOW INDEXES", "CALL db.indexes()")
-    constraints = connection.listing("SHOW CONSTRAINTS", "CALL db.constraints()")
+    indexes = connection.listing(
+        "SHOW INDEXES YIELD *", "SHOW INDEXES", "CALL db.indexes()", "SHOW INDEX INFO"
+    )
+    constraints = connection.listing(
+        "SHOW CONSTRAINTS", "CALL db.constraints()", "SHOW CONSTRAINT INFO"
+    )
     for subject, rows in (("constraints", constraints), ("indexes", indexes)):
         if rows is None:
             schema.remarks.append(f"{subject}, if any: the source does not list them to this user")
     owned = {row.get("name"): row for row in indexes or () if _is_owned(row)}
-    plain = [row for row in indexes or () if not _is_owned(row)]
-    typed = [_with_type(row, owned) for row in constraints or ()]
+    if constraints is None:
+        schema.omitted += (
+            f"the constraint {row.get('owningConstraint') or name}: the source lists only its "
+            "index; run the command again as a user who may SHOW CONSTRAINTS"
+            for name, row in owned.items()
+        )
+    plain = [row for row in in_neo4j_columns(indexes) if not _is_owned(row)]
+    typed = [_with_type(row, owned) for row in in_neo4j_columns(constraints)]
     for subject, rows, define in (("constraint", typed, _constraint), ("index", plain, _index)):
         for row in rows:
             try:
@@ -106,7 +124,7 @@ def _constraint(row: Mapping[str, Any], _remarks: list[str]) -> Definition:
     if requirement == "::":
         if not _PROPERTY_TYPE.fullmatch(property_type := str(row.get("propertyType"))):
             raise _Unsupported(f"the property type {property_type} is not supported")
-        requirement += f" {property_type}"
+        requirement += f" {property_type.replace('UUID', 'STRING')}"
     target = f"FOR {_pattern(row)} REQUIRE ({_properties(row)}) IS {requirement}"
     statement = f"CREATE CONSTRAINT $name IF NOT EXISTS {target}"
     return Definition("constraint", _name(row), statement, _scope(row))
@@ -116,6 +134,8 @@ def _index(row: Mapping[str, Any], remarks: list[str]) -> Definition:
     kind = _INDEX_KINDS.get(str(row.get("type")))
     if kind is None:
         raise _Unsupported(row.get("description") or f"the type {row.get('type')} is not supported")
+    if kind == "VECTOR":
+        row = _plain_vector_index(row, remarks)
     if kind == "LOOKUP":
         target = "(e) ON EACH labels(e)" if _is_of_nodes(row) else "()-[e]-() ON EACH type(e)"
     elif kind == "FULLTEXT":
@@ -128,6 +148,16 @@ def _index(row: Mapping[str, Any], remarks: list[str]) -> Definition:
     statement += " OPTIONS {indexConfig: $config}"
     config = _config(kind.lower(), row, remarks)
     return Definition("index", _name(row), statement, _scope(row), config)
+
+
+def _plain_vector_index(row: Mapping[str, Any], remarks: list[str]) -> Mapping[str, Any]:
+    """Drop the filter properties, which Neo4j lists after the vector's."""
+    if len(labels := _quoted(row, "labelsOrTypes")) > 1:
+        why = "a vector index covers one label or type"
+        raise _Unsupported(f"{why}; create one for each of {', '.join(labels)}")
+    if filters := _quoted(row, "properties")[1:]:
+        remarks.append(f"the filter properties of the index {_name(row)}: {', '.join(filters)}")
+    return {**row, "properties": row["properties"][:1]}
 
 
 def _scope(row: Mapping[str, Any]) -> tuple[object, ...]:
@@ -144,8 +174,11 @@ def _config(kind: str, row: Mapping[str, Any], remarks: list[str]) -> dict[str, 
     """Return the settings of a search index that the target knows."""
     if "options" not in row:
         remarks.append(f"the settings of the index {_name(row)}: the source does not list them")
+    listed = dict((row.get("options") or {}).get("indexConfig") or {})
+    if quantization := listed.pop("vector.quantization.type", None):
+        listed["vector.quantization.enabled"] = str(quantization).upper() != "NONE"
     config = {}
-    for setting, value in ((row.get("options") or {}).get("indexConfig") or {}).items():
+    for setting, value in listed.items():
         try:
             if value is not None:
                 normalized_config(kind, {setting: value})
@@ -183,15 +216,15 @@ def _quoted(row: Mapping[str, Any], column: str) -> list[str]:
 
 def _administration(connection: Connection) -> Iterator[str]:
     """List the users, roles and triggers, as far as the source shows them."""
-    users = _column(connection.listing("SHOW USERS", database="system"), "user")
-    roles = _column(connection.listing("SHOW ROLES", database="system"), "role")
-    triggers = _column(connection.listing("CALL apoc.trigger.list()"), "name")
-    found = {"users": users, "roles": roles - _BUILT_IN_ROLES, "triggers": triggers}
-    return (f"{what}: {', '.join(sorted(names))}" for what, names in found.items() if names)
-
-
-def _column(rows: Listing | None, name: str) -> set[str]:
-    return {str(row[name]) for row in rows or () if row.get(name)}
+    for subject, statement, database, column in _ADMINISTRATION:
+        try:
+            rows = connection.listing(statement, database=database) or ()
+        except (DriverError, Neo4jError):
+            yield f"{subject}, if any: the source failed to list them"
+            continue
+        built_in = _BUILT_IN_ROLES if subject == "roles" else set()
+        if names := {str(row[column]) for row in rows if row.get(column)} - built_in:
+            yield f"{subject}: {', '.join(sorted(names))}"
 
 
 async def create_schema(api: Api, schema: Schema, meter: Meter) -> list[Definition]:

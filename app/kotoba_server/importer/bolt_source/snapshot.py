@@ -11,14 +11,22 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from itertools import islice
+from itertools import islice, starmap
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 import msgspec
 import orjson
 
-from cluster_core.graph.model.values import are_simple
+from cluster_core.files.lines import ROW_BYTES_MAX
+from cluster_core.graph.model.blocks import (
+    NONCE_BYTES,
+    encode_properties,
+    first_edge_block,
+    first_node_block,
+)
+from cluster_core.graph.model.records import DIGEST_BYTES
+from cluster_core.graph.model.values import are_simple, properties_from_json
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.bolt_source.connection import Connection
 from kotoba_server.importer.bolt_source.counts import Tally
@@ -35,8 +43,10 @@ _PROGRESS_ROWS: Final = 100
 """Rows between two updates of the progress display."""
 _OMISSIONS_MAX: Final = 100
 """Pairs of a property and a reason that are listed; further ones are counted together."""
+_GROWTH_MAX: Final = 4
+"""A stored entity is less than this many times as large as its line: ``1.0,`` takes nine bytes."""
 
-_Convert = Callable[..., dict[str, Any]]
+_Convert = Callable[..., bytes]
 
 
 class Manifest(msgspec.Struct, kw_only=True):
@@ -78,7 +88,9 @@ class Snapshot:
         has_rows = all(source.path.is_file() for source in self.sources)
         return manifest if has_rows or manifest.is_loaded else None
 
-    def take(self, connection: Connection, manifest: Manifest, meter: Meter) -> None:
+    def take(
+        self, connection: Connection, manifest: Manifest, meter: Meter, entity_bytes_max: int
+    ) -> None:
         """Replace the snapshot with the source's current graph, and complete ``manifest``."""
         try:
             self.folder.mkdir(exist_ok=True)
@@ -87,18 +99,17 @@ class Snapshot:
         self._manifest.unlink(missing_ok=True)
         manifest.read_at = time.strftime("%Y-%m-%d %H:%M:%S")
         try:
-            manifest.omitted = self._read(connection, meter)
+            manifest.omitted = self._read(connection, _Rows(entity_bytes_max), meter)
         except BaseException:
             self._delete_rows()  # They are of no use, and may have filled the disk.
             raise
         self._save(manifest)
 
-    def _read(self, connection: Connection, meter: Meter) -> list[str]:
+    def _read(self, connection: Connection, rows: _Rows, meter: Meter) -> list[str]:
         """Write the rows, and return the descriptions of the values that were left out."""
         # elementId() came with Neo4j 5. The integer id() of a Kotoba source is only a hash.
         has_element_ids = connection.listing(f"{_NODES} RETURN elementId(n) LIMIT 1") is not None
         id_ = "elementId" if has_element_ids else "id"
-        rows = _Rows()
         reads: tuple[tuple[str, str, str, _Convert], ...] = (
             ("nodes", _NODES, f"{id_}(n), labels(n), properties(n)", rows.node),
             (
@@ -133,29 +144,50 @@ class Snapshot:
 
 
 class _Rows:
-    """Converts records to the rows of an export, without the values that cannot be stored."""
+    """Converts records to the lines of an export, without the values that cannot be stored."""
 
-    def __init__(self) -> None:
+    def __init__(self, entity_bytes_max: int) -> None:
+        self._entity_bytes_max = entity_bytes_max
         self._omitted: dict[tuple[str, str], tuple[int, str]] = {}
         """The number of values and the first owner, by property and reason."""
 
-    def node(self, id: object, labels: list[str], properties: dict[str, Any]) -> dict[str, Any]:
-        if not are_simple(properties):
-            properties = self._converted(properties, f"the node {id}")
-        return {"cid": str(id), "labels": labels, "properties": properties}
+    def node(self, id: object, labels: list[str], properties: dict[str, Any]) -> bytes:
+        row = {"cid": str(id), "labels": labels, "properties": properties}
+        return self._line(row, f"the node {id}")
 
     def relationship(
         self, start: object, end: object, type: str, properties: dict[str, Any]
-    ) -> dict[str, Any]:
-        if not are_simple(properties):
-            properties = self._converted(properties, f"a {type} relationship of the node {start}")
-        return {
+    ) -> bytes:
+        row = {
             "cid": "",  # marks the row as exported; nothing refers to a relationship
             "label": type,
             "source_cid": str(start),
             "target_cid": str(end),
             "properties": properties,
         }
+        return self._line(row, f"a {type} relationship of the node {start}")
+
+    def _line(self, row: dict[str, Any], owner: str) -> bytes:
+        if not are_simple(row["properties"]):
+            row["properties"] = self._converted(row["properties"], owner)
+        line = orjson.dumps(row, option=orjson.OPT_APPEND_NEWLINE)
+        if _GROWTH_MAX * len(line) <= self._entity_bytes_max:
+            return line
+        self._shrink(row, owner)
+        return orjson.dumps(row, option=orjson.OPT_APPEND_NEWLINE)
+
+    def _shrink(self, row: dict[str, Any], owner: str) -> None:
+        """Leave out the largest values until the row fits. A failed node would fail its edges."""
+        values = properties_from_json(row["properties"])
+        for name in sorted(values, key=lambda key: -len(encode_properties({key: values[key]}))):
+            if _stored_size(row) > self._entity_bytes_max:
+                why = f"an entity may take {self._entity_bytes_max:,} bytes (entity_bytes_max)"
+            elif len(orjson.dumps(row)) >= ROW_BYTES_MAX:
+                why = f"a row may take {ROW_BYTES_MAX >> 20} MiB as JSON"
+            else:
+                return
+            del row["properties"][name]
+            self._omit(f"the property {name}", why, owner)
 
     def _converted(self, properties: dict[str, Any], owner: str) -> dict[str, Any]:
         converted = {}
@@ -181,8 +213,16 @@ class _Rows:
         ]
 
 
+def _stored_size(row: dict[str, Any]) -> int:
+    properties, nonce = properties_from_json(row["properties"]), bytes(NONCE_BYTES)
+    if "labels" in row:
+        return len(first_node_block(row["labels"], properties, nonce))
+    end = bytes(DIGEST_BYTES)
+    return len(first_edge_block(row["label"], end, end, properties, nonce))
+
+
 def _write(path: Path, records: Iterable[Any], convert: _Convert, meter: Meter) -> None:
-    lines = (orjson.dumps(convert(*record), option=orjson.OPT_APPEND_NEWLINE) for record in records)
+    lines = starmap(convert, records)
     with _durable(path) as stream:
         while written := sum(1 for _ in map(stream.write, islice(lines, _PROGRESS_ROWS))):
             meter.advance(float(meter.rows + written), written)

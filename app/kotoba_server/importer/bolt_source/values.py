@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from math import isfinite
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 from neo4j.vector import Vector
 
@@ -43,6 +44,10 @@ def json_of(value: Any) -> Any:
     """Return the JSON of a value that is not null, or :class:`Unstorable`."""
     if isinstance(value, Vector):
         value = value.to_native()
+    elif type(value) is UUID:
+        return str(value)
+    elif type(value) is list and UUID in map(type, value):
+        value = [str(item) if type(item) is UUID else item for item in value]
     for item in value if type(value) is list else (value,):
         if type(item) is Unstorable:
             return item
