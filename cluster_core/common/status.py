@@ -470,6 +470,10 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     counts of rows, nodes and edges include those that are done.
     """
     other_databases_done: int = 0
+    is_unprotected: bool = False
+    """True if the backup has users or API keys that are not restored, and this cluster had none
+    when the restore began.
+    """
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

@@ -116,6 +116,7 @@ class Diagnostics:
             rebalancing=rebalancing,
             backups=node.backups.known(),
             pins=node.backups.pins.known(),
+            is_open=node.credentials.principals(may_be_old=True).is_open,
             follow=node.following.known(),
             history_retention_s=node.config.replication.history_retention_ms / 1000,
         )

@@ -313,6 +313,8 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The longest timeout that a Cypher statement may ask for."""
     batch_operations_max: int | None = None
     """The most operations that this server takes in one batch."""
+    entity_bytes_max: int | None = None
+    """The largest stored size of a node or edge."""
     body_bytes_max: int | None = None
     """The largest request body, other than Cypher."""
     cautions: list[str]
@@ -685,6 +687,9 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """In the restore of a cluster: the databases besides ``neo4j``. They are loaded first, and the
     counts of rows, nodes and edges include those that are done."""
     other_databases_done: int | None = None
+    is_unprotected: bool | None = None
+    """True if the backup has users or API keys that are not restored, and this cluster had none
+    when the restore began."""
 
 
 class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -2528,6 +2528,11 @@ export interface components {
              */
             batch_operations_max?: number | null;
             /**
+             * Entity Bytes Max
+             * @description The largest stored size of a node or edge.
+             */
+            entity_bytes_max?: number | null;
+            /**
              * Body Bytes Max
              * @description The largest request body, other than Cypher.
              */
@@ -3574,7 +3579,7 @@ export interface components {
             databases?: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "restore_unprotected" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -4805,6 +4810,11 @@ export interface components {
             other_databases?: string[] | null;
             /** Other Databases Done */
             other_databases_done?: number | null;
+            /**
+             * Is Unprotected
+             * @description True if the backup has users or API keys that are not restored, and this cluster had none when the restore began.
+             */
+            is_unprotected?: boolean | null;
         };
         /**
          * RestoreRequest

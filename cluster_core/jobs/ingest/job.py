@@ -180,6 +180,8 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     others: OtherDatabases = OtherDatabases()
     level: int = levels.UNRECORDED
     """The compatibility level that the cluster adopts when it opens."""
+    is_unprotected: bool = False
+    """True if the backup's cluster required credentials, and the job leaves this one without."""
 
     @property
     def is_over(self) -> bool:
@@ -221,6 +223,7 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
             source_database=self.archived or None,
             other_databases=list(self.others.names),
             other_databases_done=self.others.done,
+            is_unprotected=self.is_unprotected,
         )
 
 

@@ -92,6 +92,7 @@ class RestorePlanner:
             api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
             accounts=last.accounts if with_keys else NO_ACCOUNTS,
             level=self._level_of(chain),
+            is_unprotected=not with_keys and self._exposes(last),
         )
         if parts:
             wait_until = 0 if knows_clients or request.forget_keys else self._expiry(chain)
@@ -133,7 +134,7 @@ class RestorePlanner:
             self._is_open() and not _has_credentials(last)
         )
         job = self._job(request, chain, last, count, knows_clients=knows_clients)
-        job = replace(job, archived=archived)
+        job = replace(job, archived=archived, is_unprotected=self._exposes(last))
         if name == DEFAULT_NAME:
             job = replace(job, level=self._level_of(chain))
         if name != archived:  # retries go to the original
@@ -182,6 +183,9 @@ class RestorePlanner:
 
     def _expiry(self, chain: Chain) -> Timestamp:
         return chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
+
+    def _exposes(self, backup: Manifest) -> bool:
+        return _has_credentials(backup) and self._is_open()
 
     def _is_open(self) -> bool:
         return self._credentials.principals(may_be_old=True).is_open

@@ -11,7 +11,7 @@ from typing import Final
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import duration
 
-__all__ = ["backups", "pin_old", "restore"]
+__all__ = ["backups", "pin_old", "restore", "restore_unprotected"]
 
 LATE_INTERVALS: Final = 3
 LATE_S: Final = 900
@@ -41,6 +41,18 @@ def restore(facts: Facts) -> Iterator[Issue]:
             summary=f"the cluster serves no requests until its {what} is done ({restore.state})",
             action="Wait; if kotoba import --bulk was interrupted, run it again",
             command="kotoba restore --watch",
+        )
+
+
+def restore_unprotected(facts: Facts) -> Iterator[Issue]:
+    restore = facts.restore
+    if facts.is_open and restore and restore.is_unprotected and restore.state != "given_up":
+        yield Issue(
+            code="restore_unprotected",
+            severity="warning",
+            summary="the restored data needed a password or an API key, and here it needs none",
+            action="Create the first user or key, which turns authentication on",
+            command="kotoba keys create NAME --role admin",
         )
 
 

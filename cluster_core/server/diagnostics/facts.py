@@ -66,6 +66,7 @@ Code = Literal[
     "index_conflicted",
     "restore_waits",
     "restoring",
+    "restore_unprotected",
     "backup_failed",
     "backup_late",
     "backups_differ",
@@ -201,6 +202,8 @@ class Facts:
     backups: Sequence[BackupJobStatus] = ()
     pins: Sequence[PinStatus] = ()
     restore: RestoreStatus | None = None
+    is_open: bool = False
+    """True if the cluster has no user and no API key."""
     follow: FollowStatus | None = None
     history_retention_s: float = 86_400
     shows_users: bool = True

@@ -52,6 +52,7 @@ _RULES: Final[tuple[_Rule, ...]] = (
     tenants.limit_reached,
     replicas.index_conflicted,
     backups.restore,
+    backups.restore_unprotected,
     standby.standby_state,
     standby.follower_silent,
     backups.backups,
@@ -72,6 +73,7 @@ _DATABASE_RULES: Final[set[_Rule]] = {
     replicas.nothing_may_fail,
     replicas.index_conflicted,
     backups.restore,
+    backups.restore_unprotected,
 }
 """The rules that read ``DatabaseFacts``, and so apply to each database."""
 

@@ -64,7 +64,9 @@ def test_a_single_survivor_recovers_with_one_command(
     assert "nothing was changed, because stdin is not a terminal" in shown.err
     assert recover(folder, "--json") == 0
     assert cluster_of(nodes[0]) == before
-    assert json.loads(capsys.readouterr().out)["partitions"][0]["lost"] == "last writes"
+    shown = capsys.readouterr()
+    assert json.loads(shown.out)["partitions"][0]["lost"] == "last writes"
+    assert "A cluster without keys or users is open" in shown.err
     assert recover(folder, "--yes") == 0
     assert "start it as usual" in capsys.readouterr().out
     assert cluster_of(nodes[0]) != before

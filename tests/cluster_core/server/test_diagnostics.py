@@ -333,6 +333,12 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
             )
         ],
     ),
+    (
+        replace(
+            WELL, is_open=True, restore=IngestJob(1, state="done", is_unprotected=True).status()
+        ),
+        [("warning", "restore_unprotected", "the restored data needed a password or an API key")],
+    ),
     (replace(WELL, backups=[BACKUP_JOB], pins=[PIN]), []),
     (
         with_job(backups=[changed(BACKUP_JOB.backups[0], state="failed")]),

@@ -37,7 +37,7 @@ from cluster_core.server.migration import needs_migration
 from cluster_core.storage.sidecar import IDENTITY_COPY
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.commands.salvage import recoverable_store
-from kotoba_server.command_errors import CommandFailed
+from kotoba_server.command_errors import CommandFailed, warn
 from kotoba_server.connection.single_request import listens_at
 from kotoba_server.private_files import give_to_owner, write_privately
 
@@ -196,6 +196,8 @@ def _confirm(*, yes: bool, as_json: bool) -> bool:
 def _show(recovery_plan: RecoveryPlan, *, as_json: bool) -> None:
     if as_json:
         print_json(_document(recovery_plan))
+        for line in _warnings(recovery_plan):
+            warn(line)
         return
     out = console()
     names = ", ".join(member.node_id for member in recovery_plan.initial_cluster.members)
@@ -219,7 +221,7 @@ def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
         yield (
             "Part of a transaction or an edge may be lost; writes that were refused may be there."
         )
-    if recovery_plan.decisions in ("damaged parts", "everything"):
+    if recovery_plan.decisions != "nothing":
         yield "API keys, users and indexes may be lost. A cluster without keys or users is open."
     if recovery_plan.orphans:
         yield (

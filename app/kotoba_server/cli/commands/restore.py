@@ -13,10 +13,10 @@ from typing import Any, Final, Literal, get_args
 from cluster_core.common.hlc import parse_timestamp, rfc3339
 from cluster_core.common.status import Obstacle
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.command_errors import CommandFailed
+from kotoba_server.command_errors import CommandFailed, warn
 from kotoba_server.connection.api import Api
 from kotoba_server.connection.credentials import credentials
-from kotoba_server.connection.database import database, program
+from kotoba_server.connection.database import cluster_program, database, program
 from kotoba_server.connection.single_request import request
 from kotoba_server.importer.loading.restore_progress import (
     PATH,
@@ -39,6 +39,12 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
     """Start a restore, and return when it is done."""
     body = {"target": target if "://" in target else os.path.abspath(target), **options}
     status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
+    if status.get("is_unprotected"):
+        warn(
+            "the backup's users and API keys are not restored, and this cluster has none: every "
+            "client may read and change the data. --with-keys restores them with a whole cluster; "
+            f"to require a key now, run {cluster_program()} keys create NAME --role admin"
+        )
     if not as_json:
         console().print(f"restoring {_what(status)}")
         if others := status.get("other_databases"):

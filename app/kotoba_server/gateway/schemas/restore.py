@@ -115,6 +115,7 @@ class Restore(ResponseModel):
     source_database: str | None = None
     other_databases: list[str] | None = None
     other_databases_done: int | None = None
+    is_unprotected: bool | None = None
 
 
 EXAMPLES: Final[dict[str, Any]] = {

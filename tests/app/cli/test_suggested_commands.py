@@ -1,0 +1,66 @@
+"""Tests that advice and warnings concern the cluster, user and database of the command."""
+
+import msgspec
+import pytest
+
+from cluster_core.jobs.ingest.job import IngestJob
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.cli.commands import restore
+from kotoba_server.connection.credentials import use_credentials
+from kotoba_server.connection.database import use_database
+
+SAME = "kotoba --url http://127.0.0.1:9090 --user ada"
+
+
+@pytest.fixture
+def kotoba(capsys, respx_mock):
+    def output(line, code=0):
+        target = ["--url", "http://ada:secret@127.0.0.1:9090", "-d", "shop"]
+        assert run(client_app, "kotoba", [*target, *line.split()]) == code
+        return capsys.readouterr()
+
+    yield output
+    use_database(None)
+    use_credentials({})
+
+
+@pytest.mark.parametrize(
+    ("advice", "shown"),
+    [
+        ("kotoba members remove node2 --force", f"{SAME} members remove node2 --force"),
+        ("kotoba restore --give-up", f"{SAME} --database shop restore --give-up"),
+        ("kotoba --database crm restore", f"{SAME} --database crm restore"),
+        ("kotoba standby stop --empty", f"{SAME} standby stop --empty"),
+        ("kotoba standby stop at the primary", "kotoba standby stop at the primary"),
+    ],
+)
+def test_the_advice_of_a_server_gets_the_options_but_no_password(kotoba, respx_mock, advice, shown):
+    issue = {"severity": "warning", "summary": "", "action": "", "command": advice}
+    respx_mock.get(path__regex="/issues$").respond(json={"issues": [issue]})
+    respx_mock.get(path__regex="/indexes$").respond(
+        404, json={"code": "not_found", "detail": advice}
+    )
+    assert shown in kotoba("issues").out
+    assert shown in kotoba("indexes list", code=1).err
+
+
+def test_the_advice_to_empty_a_database_names_its_cluster(kotoba):
+    refusal = kotoba("import --from bolt://127.0.0.1 --again", code=2).err
+    assert f"{SAME} --database shop delete --all" in refusal
+
+
+def test_an_option_that_has_no_effect_is_reported(kotoba, tmp_path):
+    warnings = kotoba(f"--user bob backups {tmp_path} --expire 1d").err
+    assert "--user and --key-file are ignored" in warnings
+    assert "--database does not limit --expire" in warnings
+
+
+@pytest.mark.parametrize("is_unprotected", [False, True])
+def test_a_restore_that_leaves_data_open_warns_and_succeeds(
+    kotoba, respx_mock, monkeypatch, is_unprotected
+):
+    monkeypatch.setattr(restore, "_watched", lambda _, status: status)
+    status = IngestJob(1, state="done", is_unprotected=is_unprotected).status()
+    respx_mock.route().respond(json=msgspec.to_builtins(status))
+    assert ("--with-keys" in kotoba("restore /backups --json").err) == is_unprotected
