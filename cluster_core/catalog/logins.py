@@ -12,7 +12,8 @@ from another address:
 - One for each source, which bounds the hashing that it can cause. Cached logins still succeed.
 
 Repeating a refused password reveals nothing and is not counted. So a program with an outdated
-password does not lock out its neighbours.
+password does not lock out its neighbours. Nor is repeating one that is still unchecked, so
+retries under overload never throttle the right password.
 """
 
 from __future__ import annotations
@@ -92,6 +93,8 @@ class Logins:
         self._secret = os.urandom(32)
         self._accepted: OrderedDict[bytes, None] = OrderedDict()
         self._refused: OrderedDict[bytes, None] = OrderedDict()
+        self._unchecked: OrderedDict[bytes, None] = OrderedDict()
+        """Attempts that have taken a token of their name, and have no outcome yet."""
         self._checking: dict[bytes, asyncio.Event] = {}
         """Attempts that are being hashed. A pool that opens many connections causes one hash."""
         self._by_name = _Buckets(FAILURES_PER_NAME)
@@ -136,7 +139,9 @@ class Logins:
         self, attempt: bytes, name: str, password: str, stored: PasswordHash, source: str
     ) -> bool:
         # Taken first: whatever refuses this attempt below also reveals that it missed the cache.
-        self._by_name.take((source, name[:64]))
+        if attempt not in self._unchecked:
+            self._by_name.take((source, name[:64]))
+            _remember(self._unchecked, attempt)
         self._by_source.require_token(source)
         self._by_source.take(source)
         self._checking[attempt] = asyncio.Event()
@@ -151,8 +156,12 @@ class Logins:
         if is_right:
             self._by_name.give_back((source, name[:64]))
             self._by_source.give_back(source)
-        outcomes = self._accepted if is_right else self._refused
-        outcomes[attempt] = None
-        if len(outcomes) > REMEMBERED_MAX:
-            outcomes.popitem(last=False)
+        self._unchecked.pop(attempt, None)
+        _remember(self._accepted if is_right else self._refused, attempt)
         return is_right
+
+
+def _remember(attempts: OrderedDict[bytes, None], attempt: bytes) -> None:
+    attempts[attempt] = None
+    if len(attempts) > REMEMBERED_MAX:
+        attempts.popitem(last=False)

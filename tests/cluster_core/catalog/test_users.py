@@ -231,3 +231,26 @@ async def test_a_flood_of_wrong_logins_blocks_neither_the_loop_nor_other_address
     assert {type(outcome) for outcome in outcomes} == {type(None), Overloaded}
     assert [password for password, _ in calls].index(PASSWORD) == 1
     assert threading.get_ident() not in {thread for _, thread in calls}
+
+
+async def test_retries_of_the_right_password_under_overload_are_not_throttled(monkeypatch):
+    async with single_node(FOUNDED) as cluster:
+        with monkeypatch.context() as patch:
+            patch.setattr(password_hasher, "QUEUED_MAX", 0)
+            for _ in range(2 * logins.FAILURES_PER_SOURCE):
+                with pytest.raises(Overloaded):
+                    await cluster.log_in("root", PASSWORD)
+        assert await cluster.log_in("root", PASSWORD)
+
+
+async def test_overload_does_not_let_the_cache_answer_guesses(monkeypatch):
+    monkeypatch.setattr(logins, "FORGIVE_S", 3_600)
+    async with single_node(FOUNDED) as cluster:
+        assert await cluster.log_in("root", PASSWORD)
+        monkeypatch.setattr(password_hasher, "QUEUED_MAX", 0)
+        for guess in range(logins.FAILURES_PER_NAME):
+            with pytest.raises(Overloaded):
+                await cluster.log_in("root", str(guess))
+        for password in ("0", "another guess", PASSWORD):
+            with pytest.raises(LoginThrottled):
+                await cluster.log_in("root", password)
