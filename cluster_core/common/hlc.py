@@ -65,6 +65,9 @@ FIRST_STEP: Final = 500 << COUNTER_BITS
 Few processes live shorter than this, so repeated restarts do not run ahead of wall time.
 """
 
+TIME_OF_DAY_LEAD_MS: Final = 500
+"""How far the time of day follows timestamps beyond wall time: the usual bound on clock offsets."""
+
 COMPLAIN_EVERY_S: Final = 10.0
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -87,6 +90,7 @@ class HybridClock:
     """
 
     __slots__ = (
+        "_agreed_ms",
         "_ahead",
         "_ceiling",
         "_clock",
@@ -113,6 +117,8 @@ class HybridClock:
         """Timestamps up to this one are merged without reading the time again."""
         self._vouched_ms: int | None = None
         """The trusted wall time minus the monotonic time at which it was vouched for."""
+        self._agreed_ms: int | None = None
+        """Like ``_vouched_ms``, but the latest instead of the highest."""
         self._refused = 0
         self._quiet_until = 0.0
 
@@ -162,11 +168,21 @@ class HybridClock:
         """Record a trusted wall time. Peers' timestamps may then be at most ``AHEAD_MS_MAX`` ahead
         of the highest one recorded, plus the time elapsed since.
         """
-        vouched_ms = wall_ms - self._steady_ms()
+        vouched_ms = self._agreed_ms = wall_ms - self._steady_ms()
         if self._vouched_ms is None:
             self._vouched_ms = max(vouched_ms, wall_of(self.latest) - self._steady_ms())
         self._vouched_ms = max(self._vouched_ms, vouched_ms)
         self._look_ahead()
+
+    def time_of_day_ms(self) -> int:
+        """Return the time that users see, which goes back when the wall clocks are corrected.
+
+        It follows timestamps that are slightly ahead, so that causes precede their effects across
+        servers. Those that are far ahead stand still until wall time reaches them.
+        """
+        own_ms = wall_of(self._wall())
+        agreed_ms = 0 if self._agreed_ms is None else self._agreed_ms + self._steady_ms()
+        return max(own_ms, min(wall_of(self.latest), max(own_ms, agreed_ms) + TIME_OF_DAY_LEAD_MS))
 
     def beyond(self, margin: int, lead: int) -> Timestamp:
         """Return a timestamp ``margin`` above all earlier ones and ``lead`` ahead of wall time, to

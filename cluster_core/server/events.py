@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from cluster_core.catalog.database_table import DatabaseInfo
-from cluster_core.common.hlc import HybridClock, rfc3339
+from cluster_core.common.hlc import HybridClock, first_of_ms, rfc3339
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.errors import ClockCeiling
@@ -64,7 +64,7 @@ class EventReporter:
         now = self._clock.latest
         with suppress(ClockCeiling):
             now = self._clock.now()  # ``latest`` does not advance while nothing is written
-        at = rfc3339(now)
+        at = rfc3339(first_of_ms(self._clock.time_of_day_ms()))
         event_id = f"{self._node_id}-{now:x}-{self._published}"
         event = ClusterEvent(type=type_, node_id=name_of(node), at=at, id=event_id, **more)
         for bus in self.buses.values() if database is None else [self.buses[database]]:

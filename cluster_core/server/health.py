@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.hlc import wall_of
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, StorageState
 from cluster_core.common.principals import UNRESTRICTED, Principal
@@ -105,7 +104,7 @@ class ServerView(NamedTuple):
         own = [] if self.own_damage is None else [self.own_damage]
         if self.founded is None:
             return own
-        members, now_ms = self.founded.member_directory.members, wall_of(self.founded.clock.latest)
+        members, now_ms = self.founded.member_directory.members, self.founded.clock.time_of_day_ms()
         return [one for one in own if one.state != "repairing"] + damage_in(members, now_ms)
 
     @property

@@ -29,7 +29,7 @@ from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
 from cluster_core.common.deadlines import within
-from cluster_core.common.hlc import HybridClock, wall_of
+from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Transport, Volume
 from cluster_core.common.status import DamageStatus
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName, partition_of_group
@@ -288,7 +288,7 @@ class Replacements:
         await self._require_quorums_without(
             {one.node_id for one in newest.members if one.name == request.name}
         )
-        damage = Damage(request.cause, wall_of(self._clock.now()))
+        damage = Damage(request.cause, self._clock.time_of_day_ms())
         await self._members.change(
             lambda members: members.lose_to_damage(request.name, request.store_id, damage)
         )

@@ -166,3 +166,34 @@ def test_timestamps_issued_while_a_server_was_down_are_not_refused_as_future() -
         assert (await followed).timestamp == made.timestamp
 
     play(1, scenario)
+
+
+async def cypher_time_ms(node: SimNode) -> int:
+    result = await node.ask(lambda cluster: cluster.execute_cypher("CREATE () RETURN timestamp()"))
+    ((now_ms,),) = result.rows
+    assert isinstance(now_ms, int)
+    return now_ms
+
+
+def test_the_time_in_cypher_follows_a_correction_of_all_clocks() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        for step_ms in (30_000, -30_000, 0):
+            for node in world.nodes:
+                node.clock.jump(step_ms)
+            await asyncio.sleep(2)
+            for node in world.nodes:
+                assert abs(await cypher_time_ms(node) - node.clock.wall_ms()) < 1_000
+
+    play(1, scenario)
+
+
+def test_the_time_in_cypher_keeps_its_order_at_a_server_whose_clock_is_behind() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        world.nodes[1].clock.jump(-HOUR_MS)
+        await asyncio.sleep(2)
+        times = [await cypher_time_ms(node) for node in 2 * world.nodes]
+        assert times == sorted(times)
+
+    play(1, scenario)

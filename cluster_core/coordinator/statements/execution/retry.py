@@ -9,7 +9,6 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from cluster_core.common.deadlines import in_ms
-from cluster_core.common.hlc import wall_of
 from cluster_core.common.tenants import Owner
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.versions import VALIDATION_ROUNDS
@@ -97,7 +96,7 @@ async def prepare_statement(
         program = await prepare(text, context.limits, database)
     except CypherError as error:
         raise error.locate(text) from None
-    now_ms = wall_of(context.clock.beyond(margin=0, lead=0))
+    now_ms = context.clock.time_of_day_ms()
     return Statement(text, program, parameters or {}, now_ms, integer_ids)
 
 
