@@ -82,7 +82,7 @@ class ApiKeys:
     ) -> None:
         self._meta = meta
         self._table = table
-        self._now = now
+        self.now: Final = now
         meta.serve(_CREATE, self._serve_create)
         meta.serve(_REVOKE, self._serve_revoke)
 
@@ -101,7 +101,7 @@ class ApiKeys:
         if found is None:
             return None
         key, principal = found
-        return None if key.expires_at is not None and key.expires_at <= self._now() else principal
+        return None if key.expires_at is not None and key.expires_at <= self.now() else principal
 
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
         """Like :meth:`authenticate`, but return the key, or ANONYMOUS in an open cluster.
@@ -133,7 +133,7 @@ class ApiKeys:
         new = _New(name, role, digest, expires_at)
         if databases is None:
             return await self._ask_for_change(_CREATE, new, deadline)
-        limited = LimitedKey(_key_of(new, self._now()), _database_names(databases))
+        limited = LimitedKey(_key_of(new, self.now()), _database_names(databases))
         await self._table.change_accounts(lambda before: _with_limited(before, limited), deadline)
         return limited.key
 
@@ -162,7 +162,7 @@ class ApiKeys:
 
     async def _serve_create(self, peer: NodeId, new: _New) -> _Changed:
         return _Changed(
-            *await self._table.commit(lambda table: _with(table.credentials, new, self._now()))
+            *await self._table.commit(lambda table: _with(table.credentials, new, self.now()))
         )
 
     async def _serve_revoke(self, peer: NodeId, id: str) -> _Changed:

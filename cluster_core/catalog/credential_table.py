@@ -118,7 +118,7 @@ class CredentialTable:
         self._swapping = asyncio.Lock()
         self.enforcers: Final[list[Callable[[Principals], None]]] = []
         """Each ends the work that has lost its privileges. It is called after each change, and
-        periodically for work that was authorized just before one.
+        periodically for work that was authorized just before one, or whose key has expired.
         """
         meta.serve(_NEWEST, self._serve_table)
         meta.serve(_KNOWN, self._serve_known)

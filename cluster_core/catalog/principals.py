@@ -30,7 +30,7 @@ from cluster_core.common.principals import (
     Principal,
     Privilege,
 )
-from cluster_core.common.types import Digest
+from cluster_core.common.types import Digest, Timestamp
 
 __all__ = ["UNRESTRICTED", "Principal", "Principals", "Privilege", "key_principal"]
 
@@ -74,6 +74,11 @@ class Principals:
             return None if found is None else found[1]
         user = self.of_user(principal.name)
         return user if user and user.password_id == principal.password_id else None
+
+    def has_expired(self, principal: Principal, now: Timestamp) -> bool:
+        found = self._keys.get(principal.id)
+        expires_at = None if found is None else found[0].expires_at
+        return expires_at is not None and expires_at <= now
 
     def _resolve(self, user: User) -> Principal:
         roles = (*user.roles, PUBLIC)

@@ -373,7 +373,9 @@ class Subsystems(ABC):
             self.rpc,
             lambda: self.member_directory.members.present,
         )
-        self.credentials.enforcers.append(self.activity.local.terminate_revoked)
+        self.credentials.enforcers.append(
+            lambda current: self.activity.local.terminate_revoked(current, self.api_keys.now())
+        )
 
     def _wire_databases(self, meta: MetaGroup) -> None:
         """Open the default database, whose reads the approval of store repairs depends on."""

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from cluster_core.common.config import ImportConfig
-from cluster_core.common.hlc import format_timestamp
+from cluster_core.common.hlc import first_of_ms, format_timestamp
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.main import create_app
 from tests.app.asgi import Socket
@@ -109,6 +109,23 @@ async def test_a_statement_stops_with_its_key_and_with_no_other_revocation():
         await shop.cluster.execute_cypher("DROP USER ada")
         assert [activity.reason for activity in shop.running.values()] == [None]
         await shop.cluster.revoke_key(key.id)
+        await require_terminated(shop, task)
+
+
+@pytest.mark.parametrize("databases", [None, ["shop"]])
+async def test_statements_and_transactions_end_when_their_key_expires(databases, monkeypatch):
+    async with open_shop() as shop:
+        auth, expiry = ("", "secret"), shop.cluster.now() + first_of_ms(3_600_000)
+        await shop.cluster.create_key(
+            "app", "writer", digest_of("secret"), expires_at=expiry, databases=databases
+        )
+        task = await shop.start(SLEEP, auth)
+        begun = await shop.http.post("/v1/databases/shop/cypher/transactions", json={}, auth=auth)
+        (await shop.post("CREATE ()", auth, transaction=begun.json()["id"])).raise_for_status()
+        await shop.cluster.execute_cypher("DROP USER ada")
+        assert [activity.reason for activity in shop.running.values()] == [None, None]
+        monkeypatch.setattr(shop.cluster.node.api_keys, "now", lambda: expiry)
+        assert "API key has expired" in (await task).json()["detail"]
         await require_terminated(shop, task)
 
 

@@ -33,7 +33,7 @@ from cluster_core.common.ports import Clock
 from cluster_core.common.principals import Privilege
 from cluster_core.common.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.tenants import Owner, Tenant
-from cluster_core.common.types import NodeId
+from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import (
     KotobaError,
@@ -105,14 +105,16 @@ class ActivityRegistry:
         for activity in list(self.running.values()):
             activity.terminate(_SHUTDOWN)
 
-    def terminate_revoked(self, principals: Principals) -> None:
-        """Terminate the transactions whose credentials or used privileges have been revoked."""
+    def terminate_revoked(self, principals: Principals, now: Timestamp) -> None:
+        """Terminate the transactions that have lost their credentials or a used privilege."""
         for activity in list(self.running.values()):
             before = activity.client.principal
             if before.id and "access" in activity.privileges:
-                now = principals.current(before)
-                if now is None or not all(
-                    now.is_admin if used == "admin" else now.may(used, activity.database)
+                current = principals.current(before)
+                if principals.has_expired(before, now):
+                    activity.terminate("because its API key has expired")
+                elif current is None or not all(
+                    current.is_admin if used == "admin" else current.may(used, activity.database)
                     for used in activity.privileges
                 ):
                     activity.terminate("because its credentials or privileges were revoked")
