@@ -350,7 +350,7 @@ async def test_memory_is_counted_before_the_algorithm_starts(monkeypatch):
         await rows_of(node, "UNWIND range(1, 150) AS i CREATE ()-[:R]->()")
         assert len(await rows_of(node, "CALL algo.wcc() YIELD componentId")) == 300
         monkeypatch.setattr(jobs, "run_steps", None)
-        with pytest.raises(TooLarge, match="memory"):
+        with pytest.raises(TooLarge, match=r"betweenness needs at least [\d,]+ bytes.* 524,288;"):
             await rows_of(node, "CALL algo.betweenness()")
 
 

@@ -421,7 +421,7 @@ async def test_graphs_are_refused_beyond_their_share_of_memory():
         await rows_of(node, "CALL gds.graph.drop('0')")
         await rows_of(node, project, name="more")
         config = {"embeddingDimension": 64, "featureProperties": ["v"], "propertyRatio": 1}
-        with pytest.raises(TooLarge, match="the statement uses too much memory"):
+        with pytest.raises(TooLarge, match=r"too much memory: gds\.fastRP\.stats needs at least"):
             await rows_of(node, "CALL gds.fastRP.stats('more', $config)", config=config)
 
 

@@ -30,6 +30,7 @@ from cluster_core.cypher.runtime.vectors import Nodes, Numbers
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, kind_of
+from cluster_core.errors import TooLarge
 
 __all__ = ["CallInTransactions", "ProcedureCall", "ProcedureInvocation"]
 
@@ -66,7 +67,18 @@ class ProcedureInvocation:
 
     def keep(self, size_bytes: int) -> None:
         self.kept_bytes += size_bytes
-        self._run.take(kept=size_bytes)
+        try:
+            self._run.take(kept=size_bytes)
+        except TooLarge:
+            limit = self.limits.cypher_memory_bytes_max
+            if 2 * self.kept_bytes <= limit:  # the rest of the statement holds more
+                raise
+            detail = (
+                f"the statement uses too much memory: {self._procedure.name} needs at least "
+                f"{self.kept_bytes:,} bytes, and the whole statement may use {limit:,}; give the "
+                "procedure less data or smaller options, or raise the server's limit"
+            )
+            raise TooLarge.beyond("cypher_memory_bytes_max", limit, detail) from None
 
     async def load(self, values: Iterable[Datum]) -> None:
         await self._run.load(values)
