@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 from msgspec import Meta
 
-__all__ = ["Alarm", "Expiry", "Milliseconds", "Ticker", "in_ms", "left_ms", "within"]
+__all__ = ["Alarm", "Expiry", "Milliseconds", "Ticker", "in_ms", "left_ms", "part_way", "within"]
 
 _T = TypeVar("_T")
 
@@ -164,3 +164,8 @@ def in_ms(milliseconds: int) -> float:
 def left_ms(deadline: float) -> int:
     """Return the milliseconds left until ``deadline``, at least 1."""
     return max(1, int((deadline - asyncio.get_running_loop().time()) * 1000))
+
+
+def part_way(deadline: float, fraction: float) -> float:
+    """The time at which ``fraction`` of what is left until ``deadline`` has passed."""
+    return within(fraction * left_ms(deadline) / 1000)

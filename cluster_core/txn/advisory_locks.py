@@ -48,16 +48,18 @@ class AdvisoryLocks:
         router.rpc.serve(_LOCK, self._serve_lock)
         router.rpc.serve(_UNLOCK, self._serve_unlock)
 
-    async def lock(self, owner: int, entities: Iterable[EntityKey], deadline: float) -> Timestamp:
-        """Wait for the locks until ``deadline``. Return the timestamp of the entities' newest
-        version, which may still be in flight, or 0.
+    async def lock(
+        self, owner: int, entities: Iterable[EntityKey], patience: float, deadline: float
+    ) -> Timestamp:
+        """Wait for the locks until ``patience``. Return the timestamp of the entities' newest
+        version, which may still be in flight, or 0. Leaders must respond by ``deadline``.
 
         All callers lock in the same order, so they do not deadlock.
         """
         newest = 0
         for entity in sorted(entities):
             if (node := self._router.ready_leader(entity[0])) is not None:
-                request = _LockRequest(owner, entity, left_ms(deadline))
+                request = _LockRequest(owner, entity, left_ms(patience))
                 with suppress(KotobaError):
                     newest = max(
                         newest, await self._router.rpc.call(node, _LOCK, request, deadline)

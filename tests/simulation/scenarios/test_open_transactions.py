@@ -7,7 +7,7 @@ import pytest
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution.history import History
 from cluster_core.cypher.errors import CypherError
-from cluster_core.errors import ConstraintViolated
+from cluster_core.errors import Conflict, ConstraintViolated
 from cluster_core.files.files import CsvChunk, CsvFiles
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.replication.writer_queue import LEASE_S
@@ -302,5 +302,40 @@ def test_workers_that_claim_the_first_job_of_a_queue_take_turns():
         claimed = await asyncio.gather(*(work(node) for node in 2 * world.nodes))
         assert sorted(n for some in claimed for n in some) == list(range(1, 25))
         assert entries() - before <= 3 * 24, "claims were prepared and then aborted"
+
+    play(1, scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("timeout_ms", "commits"), [(60_000, [36]), (4_000, range(12, 18))])
+def test_a_writer_in_a_long_queue_commits_in_its_turn_or_is_refused_before(timeout_ms, commits):
+    async def scenario(world):
+        _, ((_, x), *_) = await prepared(world)
+
+        async def increment(node):
+            session = Session(node, timeout_ms=timeout_ms)
+            try:
+                await session.run(INCREMENT, x=x)
+            except Conflict:
+                return 0
+            await asyncio.sleep(0.7 * LEASE_S)
+            await session.commit()
+            return 1
+
+        committed = sum(await asyncio.gather(*map(increment, 12 * world.nodes)))
+        assert committed in commits
+        assert await read(world.nodes[0], x) == [committed]
+
+    play(1, scenario)
+
+
+def test_a_writer_with_little_time_overtakes_an_idle_holder():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        await Session(other).run(INCREMENT, x=x)
+        session = Session(node, timeout_ms=int(1000 * LEASE_S))
+        await session.run(INCREMENT, x=x)
+        await session.commit()
+        assert await read(node, x) == [1]
 
     play(1, scenario)

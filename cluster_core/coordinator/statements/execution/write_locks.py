@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from cluster_core.common.deadlines import left_ms, within
+from cluster_core.common.deadlines import part_way, within
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.common.versions import VALIDATION_ROUNDS
@@ -22,6 +22,7 @@ from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.statements.writes.write_buffer import differences
 from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import Conflict
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.replication.writer_queue import LEASE_S
 from cluster_core.storage import keys
@@ -32,8 +33,10 @@ __all__ = ["WriteLocks"]
 LOCKS_MAX: Final = 8
 """A transaction that changes more stored entities takes no locks: each may cost a round trip."""
 
-WAIT_S_MAX: Final = 5.0
-"""After this long, or half of its remaining time, a statement goes on without its locks."""
+WAIT_FRACTION: Final = 0.75
+"""A statement keeps its place in a queue for this fraction of its remaining time."""
+RESPONSE_FRACTION: Final = 0.85
+"""If the leader has not responded by then, the statement goes on without its locks."""
 
 HOT_AGE: Final = first_of_ms(int(1000 * LEASE_S))
 """An entity is *hot* if the version that was read is younger than this. While writers queue for an
@@ -100,9 +103,18 @@ class WriteLocks:
         self._held = ()
 
     async def _wait(self, entities: list[EntityKey], deadline: float) -> None:
-        patience = within(min(WAIT_S_MAX, left_ms(deadline) / 2_000))
-        newest = await self._context.advisory_locks.lock(self._owner, entities, patience)
+        """Raises Conflict if the time runs out while others write. To go on without the locks
+        would outdate the writer whose turn it is.
+        """
+        context, patience = self._context, part_way(deadline, WAIT_FRACTION)
+        queued_at = context.clock.latest
+        newest = await context.advisory_locks.lock(
+            self._owner, entities, patience, part_way(deadline, RESPONSE_FRACTION)
+        )
         self.newest = max(self.newest, newest)
+        if newest > queued_at and not context.router.may_try_again(patience):
+            self.release()
+            raise Conflict("too many transactions are waiting to change the same data; try again")
 
     def _changed(self, store: SnapshotStore) -> dict[EntityKey, Timestamp]:
         """The stored entities that ``store`` will write, and when each was last written."""
