@@ -16,7 +16,7 @@ from typing import Any, Final
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import within
+from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Digest
@@ -74,7 +74,9 @@ once and timed out, all their outcomes would be unknown.
 """
 
 LOOK_S: Final = 0.2
-"""Maximum time that a round's operations wait for each other's key lookups."""
+"""Maximum time that a round's operations wait for each other's key lookups. It doubles after
+a round in which none succeeded, or slow servers would repeat them until the deadline.
+"""
 
 OWN_REFUSALS: Final = 10
 """Times in a row that a merge's creation may lose its key to the same vertex which the lookup did
@@ -143,8 +145,10 @@ class Merges:
 
     async def _try(self, tries: list[_MergeState], eventual: bool, deadline: float) -> None:
         await self._find_keys(tries, deadline)
+        look_s = LOOK_S
         while left := [one for one in tries if one.outcome is None]:
-            await self._round(left, eventual, deadline)
+            if not await self._round(left, eventual, look_s, deadline):
+                look_s = max(LOOK_S, min(2 * look_s, left_ms(deadline) / 2_000))
             if any(one.outcome is None for one in left):
                 if asyncio.get_running_loop().time() >= deadline:
                     break
@@ -163,8 +167,11 @@ class Merges:
     def finder(self) -> KeyResolver:
         return KeyResolver(self._indexes)
 
-    async def _round(self, tries: list[_MergeState], eventual: bool, deadline: float) -> None:
-        soon = min(deadline, within(LOOK_S))
+    async def _round(
+        self, tries: list[_MergeState], eventual: bool, look_s: float, deadline: float
+    ) -> bool:
+        """Look up the keys and execute the operations. Return False if none could be sent."""
+        soon = min(deadline, within(look_s))
         owners = await self.owners.each([key for one in tries for key in one.keys], soon)
         sent: list[tuple[_MergeState, Item]] = []
         hindered: list[_MergeState] = []
@@ -187,6 +194,7 @@ class Merges:
             elif not _is_lookup_stale(one, item.operation, outcome):
                 one.outcome = outcome
         await self._find_keys(hindered, deadline)  # an index may have been recreated
+        return bool(sent)
 
     def _item(self, one: _MergeState, owners: Mapping[UniqueKey, Digest | KotobaError]) -> Item:
         """Build the plain operation from the keys' owners.

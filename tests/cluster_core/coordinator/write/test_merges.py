@@ -30,6 +30,7 @@ from cluster_core import (
     UpdateNode,
     Vertex,
 )
+from cluster_core.common.deadlines import within
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.write import merges
 from cluster_core.coordinator.write.delivery import Delivery
@@ -48,6 +49,7 @@ from cluster_core.graph.indexes.unique import lock_of, partition_of_key, unique_
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.requests.operations import TransactionResult
+from cluster_core.txn.key_owners import KeyOwners
 
 TWINS_S = 60
 CONTENDED_MS = 60_000
@@ -573,3 +575,17 @@ async def test_merges_add_no_more_labels_than_a_node_may_have(cluster: KotobaClu
     await cluster.execute_operation(MergeNode(label="Person", key=key, labels=others))
     with pytest.raises(InvalidRequest, match="labels"):
         await cluster.execute_operation(MergeNode(label="Person", key=key, labels=("More",)))
+
+
+async def test_a_lookup_that_timed_out_gets_more_time(
+    cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    find_at = KeyOwners._find_at
+
+    async def slowly(self: KeyOwners, group: int, keys: Any, deadline: float) -> Any:
+        if deadline < within(3 * merges.LOOK_S):
+            raise Overloaded("no response in time")
+        return await find_at(self, group, keys, deadline)
+
+    monkeypatch.setattr(KeyOwners, "_find_at", slowly)
+    assert (await cluster.execute_operation(merge("ann"), timeout_ms=CONTENDED_MS)).created
