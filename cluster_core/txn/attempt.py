@@ -68,6 +68,8 @@ class Transaction:
         "holding",
         "home",
         "id",
+        "late",
+        "met_earlier_attempt",
         "needs_locks",
         "own",
         "refused",
@@ -91,6 +93,10 @@ class Transaction:
         """Participants that were asked to prepare, and may hold an intent now or later."""
         self.refused: set[int] = set()
         """The operations of a bundle that some partition rejected."""
+        self.met_earlier_attempt = False
+        """Some of ``refused`` are locked by an earlier attempt at the same edges."""
+        self.late: tuple[GroupId, ...] = ()
+        """Participants that neither prepared nor rejected their parts."""
         self.resumed = False
         self.again = False
         self.needs_locks = False
@@ -133,6 +139,9 @@ class Transaction:
         """
         if isinstance(error, Conflict | RequestError):
             self.holding.discard(group)
+            self.met_earlier_attempt |= bool(error.extra.get("met_earlier_attempt"))
+        else:
+            self.late += (group,)
         self.fail(error)
 
     def leave_out(self, operations: list[int]) -> None:

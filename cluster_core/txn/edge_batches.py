@@ -4,15 +4,20 @@ By itself, a cross-partition edge costs a transaction record, an intent and its 
 bundle has one record, and one intent per partition. The server that received the batch coordinates
 it from a partition that it leads.
 
-A bundle only reports successful creations. Every other case falls back to individual execution
-(``executor.py``) with the same nonce, so errors, id collisions, retries and lock waits are handled
-in one place. Participants report the edges that they cannot accept immediately, and the bundle is
-retried without them. After any other failure, all its edges are executed individually.
+A bundle only reports successful creations. Participants report the edges that they cannot accept
+immediately, and the bundle is retried without them. Those are executed individually
+(``executor.py``), so errors, id collisions and lock waits are handled in one place.
+
+Individual execution costs many times more, so it is no remedy for a timeout, an election or the
+locks of an aborted attempt. Such a bundle is *postponed*: its edges are bundled again, in smaller
+bundles if it was slow, and fail with Overloaded when the time runs out. An edge has the same nonce
+in every attempt, so it is created at most once.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -20,7 +25,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import within
+from cluster_core.common.deadlines import part_way, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
@@ -29,16 +34,16 @@ from cluster_core.common.types import (
     id_of,
     partition_of_group,
 )
-from cluster_core.errors import ClockCeiling
+from cluster_core.errors import ClockCeiling, OutcomeUnknown, Overloaded
 from cluster_core.graph.evaluation.parts import KeepKey, Part, PutEdge, PutEdgeIn
 from cluster_core.graph.indexes.unique import partition_of_key
 from cluster_core.graph.model.blocks import digest_of, first_edge_block
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, OperationResult
-from cluster_core.replication.router import Router
+from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.items import Item
-from cluster_core.txn.two_phase_commit import TwoPhaseCommit
+from cluster_core.txn.two_phase_commit import BUNDLE_WAIT_FRACTION, TwoPhaseCommit
 
 __all__ = ["Bundled", "Bundles"]
 
@@ -47,6 +52,17 @@ EDGES_MIN: Final = 8
 
 EDGES_MAX: Final = 5_000
 """If all have the same source, its partition evaluates them in one turn of about 50 ms."""
+
+FEW_EDGES: Final = 128
+"""Bundles shrink to no fewer edges. A batch with no more is never postponed, because individual
+execution costs it about as many log entries.
+"""
+
+SHRINK_FACTOR: Final = 4
+"""After a timeout about half of the time is left, in which half of the edges would fail again."""
+
+RETRY_FRACTION: Final = 0.7
+"""A failure after this fraction of a batch's time is final. The rest is for its other items."""
 
 BYTES_MAX: Final = 1 << 20
 """Total block size that ends a bundle, since all its blocks may land in one log entry."""
@@ -65,7 +81,7 @@ FIND_LEADER_S: Final = 0.02
 class Bundled:
     """The outcome of bundling, by item position. Items without a result must still be executed."""
 
-    results: dict[int, OperationResult] = field(default_factory=dict)
+    results: dict[int, OperationResult | Overloaded] = field(default_factory=dict)
     unsure: set[int] = field(default_factory=set)
     """Positions whose bundle may have committed or may still commit."""
 
@@ -77,6 +93,24 @@ class _Edge(msgspec.Struct, frozen=True, gc=False):
     target_partition: int
     kept_keys: Sequence[tuple[int, KeepKey]]
     """The unique keys by which its ends were found, each with its partition."""
+
+
+@dataclass(slots=True)
+class _Batch:
+    """The progress of one batch."""
+
+    queue: deque[list[_Edge]]
+    deadline: float
+    retry_until: float
+    may_postpone: bool
+    pause_s: float = RETRY_DELAY_S
+    leaderless: list[list[_Edge]] = field(default_factory=list)
+    done: Bundled = field(default_factory=Bundled)
+
+    def give_up(self) -> None:
+        error = Overloaded("the cluster was too slow to create this edge in time; try again")
+        while self.queue:
+            self.done.results.update((edge.position, error) for edge in self.queue.pop())
 
 
 class _EdgeDependencies:
@@ -113,15 +147,36 @@ class Bundles:
         self._clock = clock
         self._limits = limits
         self._partitions = router.partitions
+        self._edges_max = EDGES_MAX
+        """Shrinks after a timeout and grows after a quick commit. It outlasts a batch, so that the
+        client's retry does not fail in the same way.
+        """
 
     async def execute(self, items: Sequence[Item], deadline: float) -> Bundled:
         """Create the edges among ``items`` that can be bundled. Never raises an item's error."""
-        done = Bundled()
-        if len(items) >= EDGES_MIN and _only_create(items):
-            for bundle in await self._cut(items):
-                if not await self._commit(bundle, done, deadline):
-                    break
-        return done
+        if len(items) < EDGES_MIN or not _only_create(items):
+            return Bundled()
+        queue = deque(await self._cut(items))
+        may_postpone = sum(map(len, queue)) > FEW_EDGES
+        batch = _Batch(queue, deadline, part_way(deadline, RETRY_FRACTION), may_postpone)
+        await self._drain(batch)
+        leaderless = [edge for edges in batch.leaderless for edge in edges]
+        if len(leaderless) > FEW_EDGES and not self._router.may_be_cut_off():
+            await self._without_leader(leaderless, part_way(deadline, BUNDLE_WAIT_FRACTION))
+            queue.extend(batch.leaderless)
+            await self._drain(batch)
+        return batch.done
+
+    async def _drain(self, batch: _Batch) -> None:
+        while batch.queue:
+            edges = batch.queue.popleft()
+            if len(edges) > self._edges_max:
+                batch.queue.appendleft(edges[self._edges_max :])
+                edges = edges[: self._edges_max]
+            lost = await self._without_leader(edges, min(batch.deadline, within(FIND_LEADER_S)))
+            leaderless, led = _split(edges, lost)
+            batch.leaderless.append(leaderless)
+            await self._commit(led, batch)
 
     async def _cut(self, items: Sequence[Item]) -> list[list[_Edge]]:
         bundles: list[list[_Edge]] = []
@@ -161,26 +216,51 @@ class Bundles:
             kept = [(partition_of_key(key, partitions), KeepKey(key, by)) for key, by in item.found]
         return _Edge(position, put, item.partition, partitions.of(put.target), kept)
 
-    async def _commit(self, edges: list[_Edge], done: Bundled, deadline: float) -> bool:
-        """Commit one bundle. Return False after a failure that would also hit the next bundle."""
-        edges = await self._led(edges, deadline)
+    async def _commit(self, edges: list[_Edge], batch: _Batch) -> None:
+        """Commit one bundle, postpone it, or leave it to individual execution."""
         for _ in range(TRIES):
-            transaction = self._begin(edges)
-            if transaction is None:
-                break
-            await self._transactions.run([transaction], deadline)
+            if (transaction := self._begin(edges)) is None:
+                return
+            slow_at = part_way(batch.deadline, BUNDLE_WAIT_FRACTION / 2)
+            await self._transactions.run([transaction], batch.deadline)
+            is_slow = within(0) > slow_at
+            _note(transaction, edges, self._partitions, batch.done)
+            if transaction.open:
+                if not is_slow:
+                    self._edges_max = max(self._edges_max, 2 * len(edges))
+                return
+            if batch.may_postpone and _is_transient(transaction):
+                await self._postpone(transaction, edges, batch, is_slow=is_slow)
+                return
             if not transaction.refused:
-                _note(transaction, edges, self._partitions, done)
-                return transaction.open
+                batch.queue.clear()  # the other bundles would fail too
+                return
             edges = [edge for edge in edges if edge.position not in transaction.refused]
-        return True
 
-    async def _led(self, edges: list[_Edge], deadline: float) -> list[_Edge]:
-        """Return the edges whose partitions all have a leader."""
+    async def _postpone(
+        self, failed: Transaction, edges: list[_Edge], batch: _Batch, *, is_slow: bool
+    ) -> None:
+        """Queue ``edges`` again. Those that met an obstacle go last, so they block no others."""
+        late = set(map(partition_of_group, failed.late))
+        accepted = [edge for edge in edges if edge.position not in failed.refused]
+        refused = [edge for edge in edges if edge.position in failed.refused]
+        splits = [_split(bundle, late) for bundle in (accepted, *batch.queue, refused)]
+        hindered, unhindered = zip(*splits, strict=True)
+        batch.queue.clear()
+        batch.queue.extend(filter(None, unhindered + hindered))
+        if not self._router.may_try_again(batch.retry_until):
+            batch.give_up()
+            return
+        if is_slow:
+            self._edges_max = max(FEW_EDGES, len(edges) // SHRINK_FACTOR)
+        await asyncio.sleep(min(batch.pause_s, batch.retry_until - within(0)))
+        batch.pause_s *= 2
+
+    async def _without_leader(self, edges: list[_Edge], deadline: float) -> set[int]:
+        """Return the partitions of ``edges`` for which no leader is found by ``deadline``."""
         groups = [group_of(partition) for partition in sorted(_partitions_of(edges))]
-        leaders = await self._router.leaders(groups, min(deadline, within(FIND_LEADER_S)))
-        lost = {partition_of_group(group) for group, node in leaders.items() if node is None}
-        return [one for one in edges if lost.isdisjoint(_partitions_of([one]))] if lost else edges
+        leaders = await self._router.leaders(groups, deadline)
+        return {partition_of_group(group) for group, node in leaders.items() if node is None}
 
     def _begin(self, edges: list[_Edge]) -> Transaction | None:
         """Begin the transaction, or return None if it is not worthwhile or cannot run here."""
@@ -206,6 +286,24 @@ def _only_create(items: Sequence[Item]) -> bool:
     deletions.
     """
     return {type(item.operation) for item in items} <= {CreateNode, CreateEdge}
+
+
+def _is_transient(failed: Transaction) -> bool:
+    """Return True if the same edges are likely to commit in a later bundle."""
+    if failed.error is not None:
+        return isinstance(failed.error, Overloaded | OutcomeUnknown | ClockCeiling)
+    return failed.met_earlier_attempt or not failed.refused
+
+
+def _split(edges: list[_Edge], partitions: set[int]) -> tuple[list[_Edge], list[_Edge]]:
+    """Return the edges that need one of ``partitions``, and the others."""
+    if not partitions:
+        return [], edges
+    inside: list[_Edge] = []
+    outside: list[_Edge] = []
+    for edge in edges:
+        (outside if partitions.isdisjoint(_partitions_of([edge])) else inside).append(edge)
+    return inside, outside
 
 
 def _source_half(edge: CreateEdge, nonce: bytes) -> PutEdge:

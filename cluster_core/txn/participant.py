@@ -31,7 +31,10 @@ from cluster_core.graph.evaluation.parts import (
     Answer,
     DropVertex,
     HoldEdges,
+    LockKind,
     Part,
+    PutEdge,
+    PutEdgeIn,
     WriteSet,
     encode_change,
     guards_of,
@@ -122,9 +125,10 @@ class PartsRefused(Exception):
     Clients never see this error, so it needs no leadership confirmation.
     """
 
-    def __init__(self, operations: list[int]) -> None:
+    def __init__(self, operations: list[int], *, met_earlier_attempt: bool) -> None:
         super().__init__(len(operations))
         self.operations = operations
+        self.met_earlier_attempt = met_earlier_attempt
 
 
 async def find_leaders(
@@ -189,7 +193,10 @@ def make_intent(
         if evaluation.held and conflicting_reader(evaluation, evaluated.writes) is not None:
             failed += _held_against(evaluation, parts, limits)
         if failed:
-            raise PartsRefused([operations[position] for position in failed])
+            raise PartsRefused(
+                [operations[position] for position in failed],
+                met_earlier_attempt=_has_locked_edge(evaluation, parts, transaction),
+            )
     elif conflict is not None:
         _wait_or_die(*conflict, priority)
     else:
@@ -245,6 +252,13 @@ def _locked(evaluation: Evaluation, parts: Sequence[Part], transaction: bytes) -
         for position, part in enumerate(parts)
         if evaluation.locks.conflict(locks_of(part) + guards_of([part], evaluation), transaction)
     ]
+
+
+def _has_locked_edge(evaluation: Evaluation, parts: Sequence[Part], transaction: bytes) -> bool:
+    """Return True if the id of a new edge is locked, as it is by another attempt to create it."""
+    edges = (part for part in parts if isinstance(part, PutEdge | PutEdgeIn))
+    locks = [(id_of(edge.digest), LockKind.EXCLUSIVE) for edge in edges]
+    return evaluation.locks.conflict(locks, transaction) is not None
 
 
 def _detached(parts: Sequence[Part]) -> EntityId:
@@ -366,7 +380,8 @@ class Participant:
                     round_.waiting[position] = evaluation.locks.released(held.entity)
                 except PartsRefused as refused:
                     why = Conflict(
-                        "some edges of this bundle must be executed individually"
+                        "some edges of this bundle must be executed individually",
+                        met_earlier_attempt=refused.met_earlier_attempt,
                     ).fields()
                     round_.answers[position] = Prepared(0, why, refused=refused.operations)
                 except KotobaError as error:

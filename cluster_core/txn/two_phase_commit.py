@@ -38,7 +38,7 @@ from collections.abc import Awaitable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import left_ms, within
+from cluster_core.common.deadlines import left_ms, part_way, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.types import GroupId, NodeId, Timestamp
@@ -86,11 +86,11 @@ from cluster_core.txn.resolution import IntentResolver
 from cluster_core.txn.segmented_prepare import SegmentedPrepare
 from cluster_core.txn.validation_round import ValidationRounds
 
-__all__ = ["TwoPhaseCommit"]
+__all__ = ["BUNDLE_WAIT_FRACTION", "TwoPhaseCommit"]
 
 BUNDLE_WAIT_FRACTION: Final = 0.3
 """The fraction of its remaining time that a bundle waits for participants to prepare, and again to
-release. If a partition is unresponsive, about half is left to execute the edges individually.
+release. If a partition is unresponsive, about half is left for the edges of the others.
 """
 
 FINISH_WAIT_S_MAX: Final = 30.0
@@ -231,7 +231,7 @@ class TwoPhaseCommit:
             await self._segmented.prepare(large, deadline)
             return
         if request.bundle:
-            deadline = _part_way(deadline, BUNDLE_WAIT_FRACTION)
+            deadline = part_way(deadline, BUNDLE_WAIT_FRACTION)
         groups = {group for transaction in transactions for group in transaction.remote}
         groups.update(group for group, _ in request.unlocked)  # the round needs their leaders too
         leaders = await find_leaders(self._router, groups, deadline)
@@ -246,7 +246,9 @@ class TwoPhaseCommit:
                 transaction.holding.add(group)
                 by_node.setdefault(node, []).append((transaction, transaction.item_for(group)))
         # A partition without a quorum must leave the other transactions time to commit.
-        patience = deadline if len(transactions) == 1 else _part_way(deadline, 0.5)
+        patience = deadline if len(transactions) == 1 else part_way(deadline, 0.5)
+        if request.bundle:  # a response in time tells which of a server's partitions are late
+            patience = part_way(deadline, 0.9)
         await concurrently([self._prepare_at(*at, patience, deadline) for at in by_node.items()])
 
     async def _prepare_at(
@@ -353,6 +355,7 @@ class TwoPhaseCommit:
                 continue
             except PartsRefused as refused:
                 transaction.leave_out(refused.operations)
+                transaction.met_earlier_attempt |= refused.met_earlier_attempt
             except KotobaError as error:
                 transaction.fail(error)
             if transaction.open:
@@ -448,10 +451,6 @@ class TwoPhaseCommit:
             transaction.finishing = self._resolver.finish_alone(committed)
         elif record.participants:
             self._resolver.finish_later(committed)
-
-
-def _part_way(deadline: float, fraction: float) -> float:
-    return within(fraction * left_ms(deadline) / 1000)
 
 
 def _is_unsettled(transaction: Transaction) -> bool:

@@ -11,13 +11,14 @@ from cluster_core.graph.evaluation.parts import PutEdge
 from cluster_core.graph.requests.operations import CreateEdge
 from cluster_core.txn import edge_batches, participant, two_phase_commit
 from cluster_core.txn.attempt import Transaction
-from cluster_core.txn.edge_batches import Bundled, _Edge, _EdgeDependencies
+from cluster_core.txn.edge_batches import Bundled, Bundles, _Batch, _Edge, _EdgeDependencies
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.edge_batches import (
     bundle_namesakes,
     bundle_what_fails,
     commit_and_hear_nothing,
+    import_on_slow_servers,
     lose_a_participant,
 )
 
@@ -80,7 +81,49 @@ def forgets_undecided_bundles(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(edge_batches, "_note", sure)
 
 
+def unbundles_after_a_timeout(patch: pytest.MonkeyPatch) -> None:
+    """The edges of a slow bundle are executed individually."""
+    patch.setattr(edge_batches, "_is_transient", lambda failed: False)
+
+
+def unbundles_behind_its_own_locks(patch: pytest.MonkeyPatch) -> None:
+    """Edges that meet the intents of their aborted bundle are executed individually."""
+    patch.setattr(participant, "_has_locked_edge", lambda *_: False)
+
+
+def renames_postponed_edges(patch: pytest.MonkeyPatch) -> None:
+    """An edge gets another nonce when it is bundled again."""
+    postpone = Bundles._postpone
+
+    def renamed(edge: _Edge) -> _Edge:
+        creation = CreateEdge(edge.put.label, edge.put.source, edge.put.target)
+        return replace(edge, put=edge_batches._source_half(creation, edge.put.digest[:16]))
+
+    async def postpone_renamed(
+        self: Bundles, failed: Transaction, edges: list[_Edge], batch: _Batch, *, is_slow: bool
+    ) -> None:
+        await postpone(self, failed, [*map(renamed, edges)], batch, is_slow=is_slow)
+
+    patch.setattr(Bundles, "_postpone", postpone_renamed)
+
+
 MUTANTS = [
+    *(
+        Mutant(
+            broken=broken,
+            area=AREA,
+            rule=rule,
+            scenario=Everywhere(import_on_slow_servers),
+            checker="schedule",
+            within=3,
+            quick=False,
+        )
+        for broken, rule in (
+            (unbundles_after_a_timeout, "a slow bundle is retried in bundles"),
+            (unbundles_behind_its_own_locks, "a bundle waits for its earlier attempt"),
+            (renames_postponed_edges, "a postponed edge keeps its nonce"),
+        )
+    ),
     Mutant(
         broken=bundles_half_edges,
         area=AREA,

@@ -24,3 +24,14 @@ def test_stored_edges_match_their_responses_under_faults(seed: int, nodes: int, 
         seed, nodes=nodes, seconds=5, clients=0, bank_clients=0, edge_batch_clients=3, ids=ids
     )
     assert made.edge_history.bundled
+
+
+@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.parametrize("seed", range(4))
+def test_postponed_edges_match_their_responses_under_faults(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster_core.txn.edge_batches.FEW_EDGES", 8)
+    made = run(seed, seconds=5, clients=0, bank_clients=0, edge_batch_clients=3)
+    assert made.edge_history.bundled

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from itertools import permutations
 from typing import Any
+from unittest.mock import patch
 
 from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError, NotFound, OutcomeUnknown
+from cluster_core.graph.model.entities import Edge
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, OperationResult
+from cluster_core.scan.plan import FindEdges
+from cluster_core.txn.edge_batches import EDGES_MIN
+from cluster_core.txn.participant import Participant
+from cluster_core.txn.records import Prepared, PrepareItem
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.id_collisions import few_ids
@@ -21,6 +27,8 @@ __all__ = [
     "bundle_namesakes",
     "bundle_what_fails",
     "commit_and_hear_nothing",
+    "import_on_slow_servers",
+    "import_past_a_lost_participant",
     "lose_a_participant",
 ]
 
@@ -48,19 +56,57 @@ async def bundle_namesakes(world: World) -> None:
         await at_rest(world, watch, History())
 
 
-async def lose_a_participant(world: World) -> None:
+async def lose_a_participant(world: World, copies: int = 1) -> None:
     """A partition's leader proposes a prepare, but its entries reach no follower."""
     watch = Watch(world)
     vertices = await at_home(world)
     node, _ = leading(world, 1)
     lost = next(group for group in vertices if leading(world, group)[0] is not node)
-    edges, silent = _between(vertices.values()), silence(world)
+    edges, silent = copies * _between(vertices.values()), silence(world)
     silent.add(lost)
     for edge, outcome in zip(edges, await _send(node, edges, timeout_ms=3_000), strict=True):
         is_concerned = vertices[lost] in (edge.source, edge.target)
         assert isinstance(outcome, KotobaError) == is_concerned, outcome
     silent.clear()
     await at_rest(world, watch, History())
+
+
+async def import_past_a_lost_participant(world: World) -> None:
+    """The batch is long enough to be postponed."""
+    await lose_a_participant(world, copies=15)
+
+
+async def import_on_slow_servers(world: World) -> None:
+    """A whole batch cannot be prepared in time, and intents outlast their abort. The client repeats
+    the batch at one server after another.
+    """
+    watch = Watch(world)
+    edges = 50 * _between((await at_home(world)).values())
+    prepare, resolve, individual = Participant.prepare, Participant.resolve, set[bytes]()
+
+    async def prepare_slowly(
+        self: Participant, items: Sequence[PrepareItem], deadline: float
+    ) -> list[Prepared]:
+        individual.update(item.transaction for item in items if not item.bundle)
+        answers = await prepare(self, items, deadline)
+        if not any(answer.refused for answer in answers):
+            await asyncio.sleep(0.003 * max(len(item.parts) for item in items))
+        return answers
+
+    async def resolve_slowly(*arguments: Any, **options: Any) -> Any:
+        await asyncio.sleep(0.6)
+        return await resolve(*arguments, **options)
+
+    with patch.multiple(Participant, prepare=prepare_slowly, resolve=resolve_slowly):
+        for node in 4 * world.nodes:
+            outcomes = await _send(node, edges, idempotency_key="chunk", timeout_ms=2_000)
+            if all(isinstance(outcome, OperationResult) for outcome in outcomes):
+                break
+    assert len(individual) < 3 * EDGES_MIN, f"{len(individual)} individual transactions"
+    await at_rest(world, watch, History())
+    found = await node.ask(lambda cluster: cluster.execute_query(FindEdges(limit=2 * len(edges))))
+    stored = sorted(row.digest for row in found.rows if isinstance(row, Edge))
+    assert stored == sorted(result.digest for result in _results(outcomes)), "not exactly once"
 
 
 async def commit_and_hear_nothing(world: World) -> None:
