@@ -549,3 +549,20 @@ async def test_sent_batches_are_freed_without_garbage_collection(node, ledger, p
         assert batches() == []
     finally:
         gc.enable()
+
+
+async def test_an_overloaded_batch_is_repeated_alone_for_as_long_as_it_advances(
+    node: FakeNode, ledger: Ledger, people: Source
+) -> None:
+    attempts = Counter[int]()
+
+    def one_more_each_time(operation: dict[str, Any]) -> str | None:
+        number = int(operation["properties"]["name"][-1])
+        attempts[number] += 1
+        return "overloaded" if attempts[number] <= 1 + number % 3 else None
+
+    node.failing = one_more_each_time
+    (report,) = await load(node, ledger, people)
+    assert report.written == len(node.entities) == 10
+    repeats = [key for place, key in enumerate(node.keys) if key in node.keys[:place]]
+    assert repeats == sorted(repeats, key=repeats.index)

@@ -18,6 +18,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -205,6 +206,8 @@ class Loader:
         """Versions newer than this timestamp count as written by this import."""
         self._watcher = watcher
         self._connections = connections
+        self._overload = asyncio.Lock()
+        """Held while a batch that overloaded the cluster is repeated. No other starts meanwhile."""
         self._chunk_rows = chunk_rows
         self._errors_max = errors_max
         self._errors = 0
@@ -358,14 +361,22 @@ class Loader:
     async def _results(self, work: _Work, key: str | None, first_line: int) -> list[_Result]:
         results: list[_Result] = []
         for batch in _batches(work, first_line):
-            answer = await self._api.request(
+            send = partial(
+                self._api.request,
                 "POST",
                 "/v1/operations/batch",
                 parameters={"timeout_ms": str(_TIMEOUT_MS)},
                 body=b'{"operations":[' + b",".join(batch.operations) + b"]}",
                 idempotency_key=None if key is None else f"{key}:{batch.first_line}",
-                unsettled=_unsettled,
             )
+            await self._overload.acquire()
+            self._overload.release()
+            answer = await send(unsettled=partial(_stalled, len(batch.operations) + 1))
+            if _overloaded(answer):
+                async with self._overload:
+                    while left := _overloaded(answer):
+                        self._api.retried += 1
+                        answer = await send(unsettled=partial(_stalled, left))
             results += _decode_response(answer.content).results
         return results
 
@@ -442,6 +453,19 @@ def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
         size += len(operation)
     if batch.operations:
         yield batch
+
+
+def _overloaded(answer: ApiResponse) -> int:
+    """Count the operations for which the cluster had no capacity."""
+    if b'"overloaded"' not in answer.content:
+        return 0
+    errors = (result.error for result in _decode_response(answer.content).results)
+    return sum(error is not None and error["code"] == "overloaded" for error in errors)
+
+
+def _stalled(left: int, answer: ApiResponse) -> str | None:
+    """Like :func:`_unsettled`, but fewer than ``left`` overloaded operations count as progress."""
+    return None if 0 < _overloaded(answer) < left else _unsettled(answer)
 
 
 def _unsettled(answer: ApiResponse) -> str | None:
