@@ -73,6 +73,9 @@ EDGES_PER_TURN: Final = 500
 TRIES: Final = 2
 """The first attempt finds all obstacles. New ones in the second indicate concurrent writers."""
 
+ELECTION_WAITS: Final = 3
+"""Waits for missing leaders, in up to two thirds of the time, before edges run individually."""
+
 FIND_LEADER_S: Final = 0.02
 """Long enough to look up the leader of a remote partition, but not to wait for an election."""
 
@@ -160,10 +163,13 @@ class Bundles:
         may_postpone = sum(map(len, queue)) > FEW_EDGES
         batch = _Batch(queue, deadline, part_way(deadline, RETRY_FRACTION), may_postpone)
         await self._drain(batch)
-        leaderless = [edge for edges in batch.leaderless for edge in edges]
-        if len(leaderless) > FEW_EDGES and not self._router.may_be_cut_off():
+        for _ in range(ELECTION_WAITS):
+            leaderless = [edge for edges in batch.leaderless for edge in edges]
+            if len(leaderless) <= FEW_EDGES or self._router.may_be_cut_off():
+                break
             await self._without_leader(leaderless, part_way(deadline, BUNDLE_WAIT_FRACTION))
-            queue.extend(batch.leaderless)
+            queue.extend(filter(None, batch.leaderless))
+            batch.leaderless.clear()
             await self._drain(batch)
         return batch.done
 

@@ -27,6 +27,7 @@ __all__ = [
     "bundle_namesakes",
     "bundle_what_fails",
     "commit_and_hear_nothing",
+    "import_during_an_election",
     "import_on_slow_servers",
     "import_past_a_lost_participant",
     "lose_a_participant",
@@ -74,6 +75,22 @@ async def lose_a_participant(world: World, copies: int = 1) -> None:
 async def import_past_a_lost_participant(world: World) -> None:
     """The batch is long enough to be postponed."""
     await lose_a_participant(world, copies=15)
+
+
+async def import_during_an_election(world: World) -> None:
+    """A partition has no leader when a long batch arrives."""
+    watch = Watch(world)
+    vertices = await at_home(world)
+    node, _ = leading(world, 1)
+    lost = next(group for group in vertices if leading(world, group)[0] is not node)
+    silent = silence(world)
+    silent.add(lost)
+    router = node.cluster.node.router
+    await world.until(lambda: router.ready_leader(lost) is None, 10, "a lost leader")
+    world.loop.call_later(3.5, silent.clear)
+    made = _results(await _send(node, 25 * _between(vertices.values()), timeout_ms=10_000))
+    assert len({result.timestamp for result in made}) <= 3, "they went alone"
+    await at_rest(world, watch, History())
 
 
 async def import_on_slow_servers(world: World) -> None:
