@@ -18,7 +18,7 @@ from cluster_core.cypher.runtime.context import (
     elements_in,
     size_of,
 )
-from cluster_core.cypher.sizes import ITEM_BYTES, text_bytes
+from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, text_bytes
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
 
@@ -135,6 +135,7 @@ class ResultBuffer:
                 if (key := id(element.properties)) not in sizes:
                     sizes[key] = size_of(element)
                     run.work += 1 + len(element.properties or ()) // 4
+                    run.work += sizes[key] // WEIGHED_BYTES_PER_US
                 self._bytes += sizes[key]
                 run.work += 1
                 if run.work > PAUSE_AFTER:

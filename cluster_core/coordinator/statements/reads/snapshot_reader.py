@@ -35,6 +35,7 @@ from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.point_gate import are_points_allowed, check_points
 from cluster_core.graph.model.records import EDGE, VERTEX, record_entity, record_kind
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.work import properties_work
 from cluster_core.scan import scans
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.pairs import Pair, edges_between
@@ -412,8 +413,12 @@ class SnapshotReader:
             if self.read_tracker is not None:
                 self.read_tracker.found(kind, decoded)
             sizes = [len(one.record) for one in records if one is not None]
-            is_small = max(sizes, default=0) < _MEASURED_BYTES_MIN
-            self.loaded_bytes += sum(sizes if is_small else map(_loaded_bytes, records, decoded))
+            if max(sizes, default=0) < _MEASURED_BYTES_MIN:
+                self.loaded_bytes += sum(sizes)
+            else:
+                for stored, entity in zip(records, decoded, strict=True):
+                    self.loaded_bytes += _loaded_bytes(stored, entity)
+                    await gather.spend(properties_work(entity.properties) if entity else 0)
             if self.loaded_bytes - before > most:
                 detail = f"a statement may read {most} bytes of records at a time"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
