@@ -409,7 +409,7 @@ def encode_within(message: object, bytes_max: int) -> bytes | None:
     def encode_counted(value: Any) -> msgspec.msgpack.Ext:
         nonlocal room
         extension = encode_extension(value)
-        if (room := room - len(extension.data)) < 0:
+        if (room := room - len(bytes(extension.data))) < 0:
             raise _TooLong
         return extension
 
