@@ -5449,7 +5449,7 @@ export interface components {
              * Compatibility Level
              * @description The release whose behaviour the cluster keeps, such as `0.4`.
              */
-            compatibility_level: string | null;
+            compatibility_level?: string | null;
         };
         /**
          * Version

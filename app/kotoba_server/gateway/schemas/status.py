@@ -84,6 +84,8 @@ class Pin(ResponseModel):
 class Upgrade(ResponseModel):
     """The progress of a rolling upgrade."""
 
+    compatibility_level: str | None = None
+
 
 @derived_from(status.ClusterStatus)
 class ClusterStatus(ResponseModel):
