@@ -10,10 +10,12 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable
-from typing import Final, TypeVar
+from dataclasses import dataclass, field
+from typing import Final, Generic, TypeVar
 
 from cluster_core.common.types import NodeId, Partition, group_of
 from cluster_core.common.versions import SHARDED_READS
+from cluster_core.coordinator.derived.hedging import Hedges, Progress
 from cluster_core.errors import OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.router import Router
 from cluster_core.scan.scatter_gather import together
@@ -26,6 +28,7 @@ CATCH_UP_S: Final = 2.0
 """A holder refuses a piece or a search if its derived data takes longer to reach the snapshot."""
 ROUND_PAUSE_S: Final = 0.1
 """The pause before replicas that have all failed are asked again."""
+_CHECK_EVERY_S: Final = 0.25
 
 T = TypeVar("T")
 
@@ -35,6 +38,7 @@ class Sharding:
 
     def __init__(self, router: Router) -> None:
         self._router = router
+        self._hedges = Hedges()
         self._oversized: set[Hashable] = set()
 
     def weigh(self, structure: Hashable, whole_bytes: float, bytes_max: int) -> None:
@@ -89,36 +93,21 @@ class Sharding:
         ``ask`` must only read, and bound its own time. If it raises a RetryError or OutcomeUnknown,
         its partitions go to their other replicas. Those that all replicas have failed are asked for
         again until ``deadline``, and then go to ``fallback``. Without one this raises Unavailable.
+        A late request is hedged, so calls of ``ask`` may overlap in their partitions.
 
         ``suspects`` collects the servers that fail. A later call with that set asks them last.
         Otherwise a server that hangs would delay every request of a statement.
         """
-        answers, missing, reason = list[T](), set(partitions), "none is connected"
-        avoided, failures = set(suspects or ()), set[NodeId]()
-
-        async def spread(part: Iterable[Partition], failed: frozenset[NodeId]) -> None:
-            await together([attempt(*it, failed) for it in self.holders(part, failed).items()])
-
-        async def attempt(server: NodeId, part: list[Partition], failed: frozenset[NodeId]) -> None:
-            nonlocal reason
-            if server not in avoided:
-                try:
-                    answers.append(await ask(server, part))
-                except (RetryError, OutcomeUnknown) as error:
-                    reason = error.detail
-                    failures.add(server)
-                else:
-                    missing.difference_update(part)
-                    return
-            await spread(part, failed | {server})
-
-        await spread(missing, frozenset())
+        avoided = self._hedges.avoided().union(suspects or ())
+        scatter = _Scatter(self, self._hedges, ask, set(partitions), avoided)
+        answers, missing, failures = scatter.answers, scatter.missing, scatter.failures
+        await scatter.spread(missing, frozenset())
         if missing and avoided:
             avoided.clear()
-            await spread(missing, frozenset(failures))
+            await scatter.spread(missing, frozenset(failures))
         while missing and self._router.may_try_again(deadline - ROUND_PAUSE_S):
             await asyncio.sleep(ROUND_PAUSE_S)
-            await spread(missing, frozenset())
+            await scatter.spread(missing, frozenset())
         if suspects is not None:
             suspects.clear()
             suspects.update(avoided, failures)
@@ -126,5 +115,92 @@ class Sharding:
             return answers
         if fallback is None:
             title = self._router.partitions.title_of(group_of(min(missing)))
-            raise Unavailable(f"no server with a replica of {title} has answered: {reason}")
+            raise Unavailable(f"no server with a replica of {title} has answered: {scatter.reason}")
         return [*answers, await fallback(sorted(missing))]
+
+
+@dataclass
+class _Scatter(Generic[T]):
+    """The state of one call of :meth:`Sharding.scatter`."""
+
+    sharding: Sharding
+    hedges: Hedges
+    ask: Callable[[NodeId, list[Partition]], Awaitable[T]]
+    missing: set[Partition]
+    avoided: set[NodeId]
+    answers: list[T] = field(default_factory=list)
+    failures: set[NodeId] = field(default_factory=set)
+    progress: Progress = field(default_factory=Progress)
+    reason: str = "none is connected"
+
+    async def spread(self, part: Iterable[Partition], failed: frozenset[NodeId]) -> None:
+        holders = self.sharding.holders(part, failed).items()
+        await together([self._attempt(server, some, failed | {server}) for server, some in holders])
+
+    async def _attempt(
+        self, server: NodeId, part: list[Partition], asked: frozenset[NodeId]
+    ) -> None:
+        if server not in self.avoided:
+            tasks = [asyncio.create_task(self._request(server, part))]
+            try:
+                if await self._needs_hedge(tasks[0], server, part, asked):
+                    if self.hedges.allows(self.progress):
+                        with self.hedges.running(self.progress, server):
+                            tasks.append(asyncio.create_task(self.spread(part, asked)))
+                            await self._race(tasks, server, part)
+                    else:  # another statement has overtaken it: move the request
+                        self.avoided.add(server)
+            finally:
+                for task in tasks:
+                    task.cancel()
+                await asyncio.gather(*tasks, return_exceptions=True)
+        if rest := self.missing.intersection(part):
+            await self.spread(rest, asked)
+
+    async def _request(self, server: NodeId, part: list[Partition]) -> None:
+        try:
+            with self.progress.request():
+                answer = await self.ask(server, part)
+        except (RetryError, OutcomeUnknown) as error:
+            self.reason = error.detail
+            self.failures.add(server)
+        else:
+            self._accept(answer, part)
+
+    def _accept(self, answer: T, part: list[Partition]) -> None:
+        if self.missing.issuperset(part):  # or a hedge has answered for some of them
+            self.answers.append(answer)
+            self.missing.difference_update(part)
+
+    async def _needs_hedge(
+        self,
+        request: asyncio.Task[None],
+        server: NodeId,
+        part: list[Partition],
+        asked: frozenset[NodeId],
+    ) -> bool:
+        """Wait until ``request`` has ended, or other replicas may be asked too."""
+        waited_s = 0.0
+        while not request.done():
+            is_due = self.progress.is_straggler(waited_s)
+            if is_due and (self.hedges.allows(self.progress) or server in self.hedges.avoided()):
+                others = self.sharding.holders(part, asked | self.avoided)
+                if sum(map(len, others.values())) == len(part):
+                    return True
+            await asyncio.wait([request], timeout=_CHECK_EVERY_S)
+            waited_s += _CHECK_EVERY_S
+        request.result()
+        return False
+
+    async def _race(
+        self, tasks: list[asyncio.Task[None]], server: NodeId, part: list[Partition]
+    ) -> None:
+        """Wait until the request to ``server``, which is the first task, or its hedge answers."""
+        pending = set(tasks)
+        while pending and not self.missing.isdisjoint(part):
+            done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            for task in filter(done.__contains__, tasks):
+                task.result()
+        if not tasks[0].done():
+            self.failures.add(server)
+            self.hedges.avoid(server)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from itertools import chain
 from types import SimpleNamespace
 
@@ -13,6 +14,7 @@ from cluster_core.common.versions import SHARDED_READS
 from cluster_core.coordinator.derived import sharding
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import InvalidRequest, NoLeader, OutcomeUnknown, Unavailable
+from tests.simulation.harness.world import play
 
 PARTITIONS = Partitions(8, 12)
 
@@ -128,3 +130,60 @@ async def test_a_server_that_has_failed_is_asked_last():
 async def test_an_error_of_the_request_is_not_retried():
     with pytest.raises(InvalidRequest):
         await sharding_at().scatter(PARTITIONS, asking({"n3": InvalidRequest("wrong")}))
+
+
+def timed_scatters(delays_s, statements=1):
+    """Scatter concurrently in virtual time. Return the number of requests, and the seconds."""
+    asked, elapsed_s, subject = [], [], sharding_at()
+
+    async def ask(server, partitions):
+        asked.append(server)
+        await asyncio.sleep(delays_s(server, len(asked)))
+        return partitions
+
+    async def scenario(world):
+        began = world.loop.time()
+        scatters = (subject.scatter(PARTITIONS, ask) for _ in range(statements))
+        for answers in await asyncio.gather(*scatters):
+            assert sorted(chain(*answers)) == list(PARTITIONS), "a partition is not counted once"
+        elapsed_s.append(world.loop.time() - began)
+
+    play(0, scenario, nodes=0)
+    return len(asked), elapsed_s[0]
+
+
+@pytest.mark.parametrize("hung", [{"n1"}, {"n1", "n2"}])
+def test_waiting_statements_leave_holders_that_hang(hung):
+    _, elapsed_s = timed_scatters(lambda server, _: 999 if server in hung else 0.1, statements=50)
+    assert elapsed_s < 4 * len(hung)
+
+
+def test_nothing_is_hedged_while_all_holders_are_slow():
+    assert timed_scatters(lambda server, _: 10 + int(server[1]), statements=50)[0] == 6 * 50
+
+
+def test_a_useless_hedge_is_not_repeated_for_other_statements():
+    def delays_s(server, number):
+        return 2.9 if number > 6 * 50 else 5 if server == "n1" else 0.1
+
+    assert 6 * 50 < timed_scatters(delays_s, statements=50)[0] <= 6 * 50 + 2
+
+
+def test_an_answer_that_overlaps_that_of_a_hedge_is_dropped(monkeypatch):
+    def delays_s(server, _):
+        return {"n1": 4, "n2": 0.1, "n3": 2}[server]
+
+    def holders(self, partitions, failed):
+        first, *others = sorted(partitions)
+        return {"n2": [first], "n3": others} if failed else {"n1": [first, *others]}
+
+    monkeypatch.setattr(Sharding, "holders", holders)
+    assert timed_scatters(delays_s)[0] == 3
+
+    def accept_all(self, answer, part):
+        self.answers.append(answer)
+        self.missing.difference_update(part)
+
+    monkeypatch.setattr(sharding._Scatter, "_accept", accept_all)
+    with pytest.raises(AssertionError, match="not counted once"):
+        timed_scatters(delays_s)

@@ -200,6 +200,27 @@ def test_a_search_outlasts_a_fault_in_either_round(forced, step, fault):
     play_searched(scenario, 0, nodes=6, config=CONFIG)
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("step", ["counts", "best"])
+@pytest.mark.parametrize("wakes", [False, True])
+def test_a_search_goes_on_without_a_holder_that_hangs(forced, step, wakes):
+    async def scenario(world):
+        await filled(world, names=["words"])
+        node, expected = world.nodes[0], await hits(world.nodes[0])
+        count = len(node.cluster.node.default.sharding.holders(world.partitions))
+        with held(LocalSearcher, step) as calls:
+            search = asyncio.create_task(hits(node, how={"timeout_ms": 6_000}))
+            await world.until(lambda: len(calls) == count, 1, "all holders are asked")
+            for call in calls[1:]:
+                call.set()
+            await world.until(lambda: len(calls) > count, 4, "another replica is asked")
+            hung = None if wakes else calls.pop(0)
+        assert await search == expected
+        assert wakes or not hung.is_set()
+
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
 def test_old_content_serves_while_its_replacement_is_built_and_a_new_holder_is_awaited(forced):
     async def scenario(world):
         await filled(world, names=["words"])

@@ -131,6 +131,8 @@ class ShardedSearcher:
                 answer = await self._router.rpc.call(server, SEARCH, request, deadline)
             except TooLarge as error:
                 raise self._refusal(error, server, wanted, too_large) from None
+            if not missing.issuperset(answer.partitions):
+                raise Unavailable(f"another replica has answered before {server}")
             self._keep(_HIT_BYTES * len(answer.scores))
             self._traffic.count(server, len(answer.scores), answer.size_bytes)
             answers.append(answer)
