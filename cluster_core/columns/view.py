@@ -44,6 +44,7 @@ from cluster_core.columns.properties import (
     PropertyColumn,
 )
 from cluster_core.columns.read_log import ReadLog, ReadRecorder
+from cluster_core.columns.scan_order import SORTED_ROW_BYTES, in_scan_order, merged
 from cluster_core.columns.shard import Gatherer, Traffic
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import IndexPart, ValueIndex
@@ -264,6 +265,29 @@ class GraphView:
             numbers, newcomers = newcomers[:size], newcomers[size:]
             self.scanned += len(numbers)
             yield numbers
+
+    async def ordered_scan(
+        self, table: Table, labels: Sequence[str], sizes: Iterator[int]
+    ) -> Iterator[Array]:
+        """Like :meth:`scan`, in scan order. A batch may be empty."""
+        wanted = self.kinds_with(table, labels)
+        is_exact = not any(wanted[kind] for kind in table.left)
+        sort = partial(in_scan_order, self.generation, table, spend=self.spend)
+
+        async def sort_base(begin: int, end: int) -> Postings:
+            if not self.is_streaming:
+                self.generation.file.budget.make_room(SORTED_ROW_BYTES * (end - begin))
+            return await sort(np.arange(begin, end, dtype=np.int32))
+
+        def visible(numbers: Array) -> Array:
+            self.scanned += len(numbers)
+            return numbers if is_exact else self._of_kinds(table, numbers, wanted)
+
+        runs = [await sort(self._newcomers(table, wanted))]
+        for span in list(table.base_ranges(wanted)):
+            key = "scan order", table is self.vertices, span
+            runs.append(await self.hold(key, partial(sort_base, *span)))
+        return map(visible, merged(runs, sizes))
 
     def count(self, table: Table, labels: Sequence[str]) -> int:
         wanted = self.kinds_with(table, labels)

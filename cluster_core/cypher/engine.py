@@ -38,10 +38,11 @@ from cluster_core.cypher.fragments import (
 )
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
-from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, Review
+from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, UNSTABLE_PAGE, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.fragments import Split, split_of
+from cluster_core.cypher.planner.paging import stabilize_pages
 from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
@@ -184,6 +185,7 @@ class _QueryProgram:
         self._query, self._info = bind_statement(query)
         self.columns = tuple(self._query.columns)
         self.review = review(query, self._info, text)
+        stabilize_pages(self._query, self._info)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
         """The latest plans: for the cache, for the store by level of statistics, and by anchor."""
@@ -328,6 +330,7 @@ class _QueryProgram:
                 size_bytes=size,
                 memory=memory,
                 has_more=has_more,
+                notifications=[UNSTABLE_PAGE] if run.has_unstable_page else (),
             )
 
         try:

@@ -13,6 +13,7 @@ import msgspec
 
 __all__ = [
     "NOTHING_TO_REVIEW",
+    "UNSTABLE_PAGE",
     "Name",
     "NameKind",
     "Notification",
@@ -90,7 +91,23 @@ _UNKNOWN: Final[dict[NameKind, _Kind]] = {
         "warn: property key does not exist",
     ),
 }
-_BY_CODE: Final = {kind.code: kind for kind in (_CARTESIAN_PRODUCT, *_UNKNOWN.values())}
+_UNSTABLE_PAGE: Final = _Kind(
+    "Neo.ClientNotification.Statement.UnstablePageWarning",
+    "The pages of this query may overlap or miss rows.",
+    "01000",
+    "warn: unstable page",
+)
+UNSTABLE_PAGE: Final = Notification(
+    _UNSTABLE_PAGE.code,
+    _UNSTABLE_PAGE.title,
+    "There are too many rows to put into a stable order. Page by a key with WHERE and ORDER BY.",
+    "WARNING",
+    "PERFORMANCE",
+    Position(0, 1, 1),
+)
+_BY_CODE: Final = {
+    kind.code: kind for kind in (_CARTESIAN_PRODUCT, _UNSTABLE_PAGE, *_UNKNOWN.values())
+}
 _ABSENCE: Final = {
     "label": "No node has the label",
     "type": "No relationship has the type",

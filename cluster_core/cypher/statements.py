@@ -70,6 +70,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int = 0
     """The approximate size of ``rows`` in memory."""
     memory: Reservation | None = None
+    notifications: Sequence[Notification] = ()
     has_more: bool = False
     """True in every part of a streamed result but the last. No part is empty."""
     rest: AsyncGenerator[Table, None] | None = None
@@ -177,7 +178,7 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
     notifications: Sequence[Notification] = ()
-    """Empty unless ``ClientInfo.wants_notifications`` is set."""
+    """Those about the text need ``ClientInfo.wants_notifications``."""
     memory: Reservation | None = None
     """The reservation of large ``rows``, unless they belong to an embedding program."""
     rest: ResultStream | None = None

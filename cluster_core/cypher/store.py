@@ -245,6 +245,9 @@ class Store(Protocol):
         ...
 
     @property
+    def partition_count(self) -> int: ...
+
+    @property
     def is_sharded(self) -> bool:
         """True if this server's cache has the properties of only some partitions."""
         ...

@@ -185,6 +185,12 @@ class Projection(Clause):
     where: Expression | None = None
     keeps_skipped: bool = False
     """It yields the rows that ``skip`` counts too, as it sees only a piece of the input."""
+    ties: list[int] = field(default_factory=list)
+    """The slots that it sorts by after ``order``, for stable pages (``planner/paging.py``)."""
+    segment: int | None = None
+    """The slot that may number segments of the input, which ascend by the first of ``ties``."""
+    row_number: int | None = None
+    """The slot in which it numbers its rows."""
 
 
 @dataclass(slots=True)

@@ -61,7 +61,9 @@ def _query(
     if len(branches) > 1 or place == "call":
         columns = _common_columns(branches, info)
     writes = info.writes > writes_before
-    return bound_tree.Query([it.clauses for it in branches], query.distinct, columns, writes)
+    bound = bound_tree.Query([it.clauses for it in branches], query.distinct, columns, writes)
+    info.queries.append(bound)
+    return bound
 
 
 def _common_columns(branches: list[_Branch], info: StatementInfo) -> dict[str, int]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from typing import Final
 
+from cluster_core.cypher.binder.bound_tree import Query
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser.expressions import Expression, Slot, Variable
 from cluster_core.cypher.procedures import Procedure
@@ -54,6 +55,12 @@ class StatementInfo:
     """Parameters may contain nodes and relationships, as those from a procedure do."""
     has_guards: bool = False
     """It calls a function or procedure for the error that this may raise."""
+    queries: list[Query] = field(default_factory=list)
+    """The statement and its subqueries, each after those that it contains."""
+    segment_slots: dict[int, int] = field(default_factory=dict)
+    """For the leader of each page (``planner/paging.py``), the slot that numbers its segments."""
+    trail_slots: set[int] = field(default_factory=set)
+    """The paths and lists that the patterns before a page bind."""
     depth: int = 0
     reads_files: bool = False
     csv_slots: Mapping[str, int] = field(default_factory=dict)

@@ -12,5 +12,6 @@
 
 ``projections.py`` plans aggregation, sorting and limits, ``subplans.py`` batches subqueries, and
 ``expressions.py`` compiles expressions to evaluators. ``fragments.py`` splits a statement on a
-sharded database into the part that runs where the data is, and the rest.
+sharded database into the part that runs where the data is, and the rest. ``paging.py`` gives
+``SKIP`` an order that no plan changes.
 """

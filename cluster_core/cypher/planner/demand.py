@@ -85,6 +85,7 @@ def _on_projected(projection: Projection, output: Demand) -> Demand:
     if output.slots is None or projection.skip is not None or projection.limit is not None:
         return _reading(Demand(distinct=True), keys) if projection.distinct else Demand()
     later = _reading(output, [*(it.expression for it in projection.order), projection.where])
+    later = _reading(later, map(Slot, projection.ties))
     assert later.slots is not None
     computed = {slot: value for slot, value in projection.values if value != Slot(slot)}
     demand = replace(later, slots=later.slots.difference(computed))
@@ -147,7 +148,9 @@ def _slots_read(clauses: Iterable[Clause]) -> set[int] | None:
             case Projection(values, aggregates, results, _, order, skip, limit, where):
                 assigned = (value for _, value in (*values, *aggregates, *results))
                 keys = (it.expression for it in order)
-                read = _slots_of_all([*assigned, *keys, skip, limit, where])
+                read = _slots_of_all(
+                    [*assigned, *keys, *map(Slot, clause.ties), skip, limit, where]
+                )
             case bound_tree.CallSubquery(query, batching=None):
                 read = _slots_read(_clauses_of(query))
             case _:

@@ -71,6 +71,8 @@ def split_of(query: Query, info: StatementInfo) -> Split | None:
     first = clauses[0] if clauses else None
     if not isinstance(first, Match) or first.optional or first.graph.selector is not None:
         return None
+    if not first.graph.declares.isdisjoint(info.segment_slots):
+        return None  # every piece would send all rows that the page skips
     if (end := _end_of_fragment(clauses)) is None:
         return None
     cut, prefix = clauses[end], clauses[:end]
@@ -95,11 +97,18 @@ def _end_of_fragment(clauses: list[Clause]) -> int | None:
     for index, clause in enumerate(clauses):
         if not is_repeatable(Query([[clause]], False, {}, False)):
             break
+        if isinstance(clause, Projection) and _is_for_paging(clause):
+            break
         if index == 0 or isinstance(clause, Projection):
             end = index
         if isinstance(clause, Projection) and _is_blocking(clause):
             break
     return end
+
+
+def _is_for_paging(projection: Projection) -> bool:
+    """Such a projection passes on all slots, without listing them."""
+    return projection.row_number is not None or bool(projection.ties and not projection.values)
 
 
 def _scannable(graph: Graph) -> set[int]:
@@ -167,13 +176,13 @@ class _Splitter:
         columns = [slot for slot, _ in projection.values]
         partial, merge = replace(projection), replace(projection, values=_passed(columns))
         if projection.limit is None:
-            partial.order, partial.skip = [], None
+            partial.order, partial.ties, partial.skip = [], [], None
         partial.keeps_skipped = True
         if projection.where is not None and (projection.skip or projection.limit):
             partial.where, columns = None, sorted({*columns, *slots_of(projection.where)})
         else:
             merge.where = None
-        sent = Projection(_passed(columns))
+        sent = Projection(_passed(list(dict.fromkeys(columns + projection.ties))))
         merge.order = [
             SortKey(self._sent(key.expression, sent.values), key.descending)
             for key in projection.order

@@ -94,7 +94,7 @@ class Move:
 def best_order(
     pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool, anchor: int | None = None
 ) -> list[Move]:
-    """Return the cheapest order, or the cheapest that starts with a scan for ``anchor``.
+    """Return the cheapest order, or the cheapest that starts with a scan for ``anchor``, if any.
 
     With ``seeks``, use seeks even for constant values.
     """
@@ -146,7 +146,6 @@ class _Optimizer:
         first = sorted(self._moves(unbound, self.pattern.links, rows), key=self._greedy_score)
         if self.anchor is not None:
             first = [it for it in first if type(it.what) is Find and it.what.slot == self.anchor]
-            assert first
         first = [it for it in first if self._is_hinted(it)] or first
         orders = [self._from(move, set(unbound)) for move in first[:_FIRST_MOVES_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])

@@ -17,7 +17,8 @@ from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.demand import is_volatile
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
-from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, best_order
+from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, Move, best_order
+from cluster_core.cypher.planner.paging import is_one_element
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import plan_step, split_body
 from cluster_core.cypher.planner.selectors import plan_selection
@@ -37,7 +38,7 @@ from cluster_core.cypher.runtime.cached.scans import (
 from cluster_core.cypher.runtime.cached.shortest_path import CachedShortest
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.context import BATCH
-from cluster_core.cypher.runtime.operators import expand, scans
+from cluster_core.cypher.runtime.operators import expand, paging, scans
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE, HopSpec
 from cluster_core.cypher.runtime.operators.rows import Filter, PatternFilter
 from cluster_core.cypher.runtime.paths.reach import Reach, RepeatReach
@@ -53,6 +54,9 @@ _PUSHED_MAX: Final = 16
 _FIRST_PAGE_MIN: Final = 16
 _PRUNED_STEPS_MIN: Final = 3
 """A search after an enumerated prefix pays only if the bounds differ by so many steps."""
+_SORTED_ROWS_MAX: Final = 50_000
+_LEADER_COST_FACTOR: Final = 3
+"""A page starts at its leader if that costs at most so many times more, or if it has more rows."""
 _STORE_ROWS_MIN: Final = 64
 _STORE_ROWS_SHARE: Final = 200
 """A lookup in the store takes as long as scanning this many cached rows with a closure."""
@@ -69,6 +73,8 @@ class Supply(NamedTuple):
     """The slot of the counted node holds a set of ids."""
     presorted: int | None = None
     """The slot that is true if the rows arrive in the demanded order."""
+    is_stable: bool = False
+    """The rows are in the order of a page already."""
 
 
 def plan_graph(
@@ -91,6 +97,9 @@ class _GraphPlanner:
         for slot in graph.declares:  # a subquery in a condition may be planned twice
             builder.statement.lengths.pop(slot, None)
         self.anchor = anchor if (anchor := builder.statement.anchor) in graph.declares else None
+        self.leader = min(graph.declares & builder.statement.segment_slots.keys(), default=None)
+        """The slot whose scan order the rows should have (``paging.py``)."""
+        self.fan_out = 1.0
         self.pending = self.pattern.conditions
         each = replace(graph, links=self.pattern.links).link_conditions
         self.needed_by_links = set().union(*map(slots_of, each))
@@ -110,6 +119,9 @@ class _GraphPlanner:
             return self.supply
         estimates = builder.statement.estimates
         moves = best_order(self.pattern, estimates, builder.rows, seeks=merging, anchor=self.anchor)
+        assert moves or self.anchor is None
+        if self.leader is not None:
+            moves = self._order_for_page(moves)
         wanted = None if self.demand.order else self.demand.first
         share = (
             1.0 if wanted is None or not moves else wanted * builder.rows / max(moves[-1].rows, 1)
@@ -134,6 +146,39 @@ class _GraphPlanner:
                 "Filter", "deferred errors", partial(PatternFilter, [], self.error_slot, True)
             )
         return self.supply
+
+    # Pages
+
+    def _order_for_page(self, cheapest: list[Move]) -> list[Move]:
+        """Prefer to start at the leader, so that the page need not wait for all matches."""
+        builder, graph, moves = self.builder, self.pattern.graph, cheapest
+        if not (self._scans_leader(moves) or graph.hints or moves[0].is_point_read):
+            estimates = builder.statement.estimates
+            led = best_order(self.pattern, estimates, builder.rows, seeks=False, anchor=self.leader)
+            cost, least = (sum(move.cost for move in order) for order in (led, cheapest))
+            is_large = cheapest[-1].rows > _SORTED_ROWS_MAX * builder.rows
+            is_bare = is_one_element(graph) and not graph.conditions
+            if is_large or is_bare or cost <= _LEADER_COST_FACTOR * least:
+                moves = led
+        if not self._scans_leader(moves):
+            self.leader, self.demand = None, replace(self.demand, first=None)
+            return cheapest
+        self.fan_out = max(moves[-1].rows / max(moves[0].rows, 1), 1)
+        is_stable = self.demand.is_page and len(moves) == 1 and is_one_element(graph)
+        self.supply = Supply(is_stable=is_stable)
+        return moves
+
+    def _scans_leader(self, moves: list[Move]) -> bool:
+        """A lookup by unique keys has the order of its keys, and not scan order."""
+        if not moves or not isinstance(find := moves[0].what, Find) or moves[0].is_point_read:
+            return False
+        return find.slot == self.leader and find.how == "scan"
+
+    def _segments(self, leader: int) -> None:
+        slot = self.builder.statement.segment_slots[leader]
+        size = max(int(self._first / self.fan_out), 1)
+        stage = partial(paging.Segments, slot, size, self.fan_out)
+        self.builder.add("Segments", self.formatter.name(leader), stage)
 
     # Slot liveness
 
@@ -287,6 +332,8 @@ class _GraphPlanner:
                 name = "UniqueIndexSeek" if index.unique else "IndexSeek"
             builder.add(noun + name, self._details(find), self._search(find), binds=[slot])
             self._drop([] if find.link else list(facts.labels.values()))
+        if slot == self.leader and not self.supply.is_stable:
+            self._segments(slot)
         if find.link is not None:
             self.unbound.discard(slot)
             self._found_ends(find, Follow(find.link, False))
@@ -624,7 +671,9 @@ class _CachedGraphPlanner(_GraphPlanner):
         if self.unbound == self.pattern.graph.declares and not is_keyed:
             self.builder.statement.scan_starts.append(find.slot)
         scan = AnchorScan if find.slot == self.anchor else CachedScan
-        return partial(scan, find.slot, spec, *options, exact=exact)
+        return partial(
+            scan, find.slot, spec, *options, exact=exact, is_ordered=find.slot == self.leader
+        )
 
     def _has_order(self, find: Find, name: str) -> bool:
         is_keyed = any(it.operator in ("eq", "in") for it in find.compared)

@@ -17,6 +17,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
+from cluster_core.cypher.values import Kind
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["Demand", "PlanBuilder", "Statement"]
@@ -38,6 +39,10 @@ class Statement:
     """The number of slots in a row."""
     nested: Callable[[Nested, PlanBuilder], Evaluator]
     dependencies: Dependencies
+    kinds: list[Kind]
+    trail_slots: set[int]
+    segment_slots: dict[int, int]
+    """See :attr:`StatementInfo.segment_slots`."""
     has_guards: bool = False
     """Calls such as ``apoc.util.validate`` must see every row that their clause gets."""
     has_written: bool = False
@@ -104,6 +109,8 @@ class Demand:
     """With ``distinct``: slots of which only the least value matters, unless also in ``slots``."""
     measured: frozenset[int] = frozenset()
     """Likewise, the paths and lists of which only the least length matters."""
+    is_page: bool = False
+    """The rows go straight to a ``SKIP`` or ``LIMIT`` that wants them in a stable order."""
 
     def of_set(self) -> Demand:
         """Return the part that also holds through other operators: duplicates do not matter."""

@@ -7,18 +7,21 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.functions.aggregates import PHASE_AGGREGATES
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
-from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
+from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY, LIST_ITEMS
 from cluster_core.cypher.planner.demand import is_volatile
 from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
-from cluster_core.cypher.runtime.operators import aggregation, rows, sorting
+from cluster_core.cypher.runtime.operators import aggregation, paging, rows, sorting
+from cluster_core.cypher.runtime.operators.identities import Tie
+from cluster_core.cypher.values import Kind
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["amount_of", "demand_of", "plan_filter", "plan_projection"]
@@ -32,7 +35,10 @@ def demand_of(projection: Projection, graph: Graph, general: Demand) -> Demand:
     calls = [call for _, call in projection.aggregates]
     if any(map(is_volatile, keys)):
         return Demand()
-    first = None if calls or projection.order else _rows_wanted(projection)
+    reads_all = calls or projection.order or (projection.ties and projection.segment is None)
+    first = None if reads_all else _rows_wanted(projection)
+    if projection.segment is not None and (projection.skip or projection.limit):
+        general = replace(general, is_page=True)
     if not calls and not projection.distinct:
         order = _first_order(projection)
         return replace(general, first=_rows_wanted(projection) if order else first, order=order)
@@ -97,6 +103,17 @@ def plan_projection(projection: Projection, builder: PlanBuilder, supply: Supply
             )
     _window(projection, builder, supply)
     plan_filter(projection.where, builder)
+    if (number := projection.row_number) is not None:
+        _number_rows(number, builder)
+
+
+def _number_rows(slot: int, builder: PlanBuilder) -> None:
+    statement = builder.statement
+    if (segment := statement.segment_slots.get(slot)) is None:
+        stage = partial(paging.RowNumbers, statement.slot(), VECTOR_ROWS, 1, number_slot=slot)
+    else:
+        stage = partial(paging.RowNumbers, segment, _LIMIT_UNKNOWN, LIST_ITEMS, number_slot=slot)
+    builder.add("RowNumbers", statement.formatter.name(slot), stage)
 
 
 def plan_filter(condition: Expression | None, builder: PlanBuilder) -> None:
@@ -152,14 +169,33 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
         words += [] if amount is None else [f"{word} {formatter.of(amount)}"]
     if projection.limit is not None:
         builder.rows = min(builder.rows, builder.inputs * _guess(projection.limit))
+    kinds, trails = builder.statement.kinds, builder.statement.trail_slots
+    ties = [
+        Tie(slot, kinds[slot] in (Kind.NODE, Kind.RELATIONSHIP), slot in trails)
+        for slot in projection.ties
+    ]
     if projection.order:
         builder.statement.has_order = True
         keys = [(evaluator_of(it.expression, builder), it.descending) for it in projection.order]
         builder.add(
             "Top" if limit else "Sort",
             " ".join(words),
-            partial(sorting.Sort, keys, skip, limit, supply.presorted),
+            partial(sorting.Sort, keys, skip, limit, supply.presorted, ties),
         )
+    elif ties and not supply.is_stable:
+        page = partial(
+            paging.Page,
+            [],
+            skip,
+            limit,
+            None,
+            ties[1:],
+            leader=ties[0],
+            segment_slot=projection.segment,
+            is_input_listed=bool(projection.aggregates),
+        )
+        names = ", ".join(map(formatter.name, projection.ties))
+        builder.add("Page", " ".join([names, *words]), page)
     elif skip or limit:
         exhaustive = builder.statement.has_guards and builder.statement.has_written
         stage = partial(rows.Window, skip, limit, exhaustive)

@@ -126,11 +126,14 @@ def _builder(
     statement = Statement(
         ExplainFormatter(text, info.names),
         estimates,
-        Counter(info.uses),
+        Counter([*info.uses, *info.segment_slots]),
         query.writes,
         len(info.names),
         _nested,
         Dependencies(query, info),
+        info.kinds,
+        info.trail_slots,
+        info.segment_slots,
         info.has_guards,
     )
     return PlanBuilder(statement, feeds_writes=query.writes)

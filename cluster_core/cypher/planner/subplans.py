@@ -36,7 +36,7 @@ def subplan_of(query: Query, builder: PlanBuilder) -> Subplan:
     subplan = builder.subplan()
     if subplan.together or not (_can_group(subplan.pipeline) and is_repeatable(query)):
         return subplan
-    has_limit = any(it.name in ("Limit", "Top") for it in _with_subplans(subplan.pipeline))
+    has_limit = any(it.name in ("Limit", "Top", "Page") for it in _with_subplans(subplan.pipeline))
     return GroupedSubplan(subplan.pipeline, subplan.tag, False, has_limit)
 
 

@@ -100,6 +100,8 @@ class ExecutionContext:
 
     piece: Piece | None = None
     """The piece of a fragment that is running."""
+    has_unstable_page = False
+    """The rows before a ``SKIP`` were too many to put into a stable order."""
     store_cost = 0.0
     """The estimated cost of the statement without the column cache, if it has fragments."""
 

@@ -73,7 +73,7 @@ class Notifier:
         if not self._known.issuperset(names) and not has_changes and _is_plain_read(result):
             absent = await self._absent([name for name in names if name not in self._known])
             found += tuple(unknown_name(name, statement.text, names[name]) for name in absent)
-        return replace(result, notifications=found) if found else result
+        return replace(result, notifications=(*result.notifications, *found)) if found else result
 
     async def _absent(self, names: list[Name]) -> list[Name]:
         """Return those of ``names`` that are proven absent."""

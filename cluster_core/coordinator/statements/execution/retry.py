@@ -155,6 +155,7 @@ async def result_of(
         system_updates=table.system_updates,
         bound=table.bound,
         memory=memory,
+        notifications=table.notifications,
         plan=table.plan,
         explained_access=table.explained_access,
         scanned=store.scanned,

@@ -260,6 +260,10 @@ class SnapshotStore:
         return view
 
     @property
+    def partition_count(self) -> int:
+        return self._context.router.partitions.count
+
+    @property
     def is_sharded(self) -> bool:
         generation = self._context.columns.latest
         return generation is not None and generation.held is not None

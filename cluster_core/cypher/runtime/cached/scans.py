@@ -18,8 +18,9 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.properties import STRING_CHARACTERS_MAX
+from cluster_core.columns.scan_order import in_scan_order, merged
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import ValueIndex
 from cluster_core.columns.view import GraphView
@@ -128,6 +129,8 @@ class CachedScan(BatchStage):
     """A free slot, if the order of the input rows is kept."""
     exact: int | None = field(default=None, kw_only=True)
     """The slot that is set to true if a value index finds exactly the matches of ``spec``."""
+    is_ordered: bool = field(default=False, kw_only=True)
+    """The matches come in scan order, as those of the store do."""
     partitions: tuple[Partition, ...] | None = field(default=None, init=False)
     """If set, the matches in other partitions may be left out."""
 
@@ -230,6 +233,23 @@ class CachedScan(BatchStage):
     async def _candidates(
         self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
     ) -> Iterator[Array]:
+        view = self.run.graph
+        table = _table(view, search.of)
+        if (found := await self._from_index(search, comparisons, lookup)) is not None:
+            if not self.is_ordered:
+                return found
+            numbers = np.concatenate([EMPTY, *found])
+            ordered = await in_scan_order(view.generation, table, numbers, view.spend)
+            return merged([ordered], view.sizes(self.first))
+        if search.of != "nodes":
+            await view.hold_edges(search.labels or None)
+        if self.is_ordered:
+            return await view.ordered_scan(table, search.labels, self.sizes)
+        return view.scan(table, search.labels, self.sizes, self.partitions)
+
+    async def _from_index(
+        self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
+    ) -> Iterator[Array] | None:
         view, labels, within = self.run.graph, search.labels, self.partitions
         if lookup is not None and (index := await view.usable_index(labels, lookup[0], within)):
             return self.listed(_equal_to(view, index, lookup[1], self.sizes))
@@ -241,9 +261,7 @@ class CachedScan(BatchStage):
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
                 if _RANGE_SHARE * count <= sum(len(it.keys) for it in parts):
                     return self.listed(view.lookup(parts, low, high, self.sizes))
-        if search.of != "nodes":
-            await view.hold_edges(search.labels or None)
-        return view.scan(_table(view, search.of), labels, self.sizes, within)
+        return None
 
     def listed(self, found: Iterator[tuple[Array, Array]]) -> Iterator[Array]:
         """Return the nodes that a value index has found. Unlike a scan, it has any partitions."""

@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import operator
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import merge, nlargest, nsmallest
@@ -27,6 +28,7 @@ from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, jo
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
+from cluster_core.cypher.runtime.operators.identities import Tie
 from cluster_core.cypher.runtime.operators.ranks import typed_ranks
 from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of, within
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, BlockingStage
@@ -87,6 +89,8 @@ class Sort(BatchStage, BlockingStage):
     limit: Amount | None
     presorted: int | None
     """The slot that is true in a batch if no later row has an earlier first key than its last."""
+    ties: Sequence[Tie] = ()
+    """Further ascending keys, which are read only if ``keys`` leave the order open."""
     bounds: tuple[int, int | None] | None = None
     blocks: list[_Block] = field(default_factory=list)
     recent: list[_Block] = field(default_factory=list)
@@ -99,9 +103,16 @@ class Sort(BatchStage, BlockingStage):
     def expressions(self) -> list[Evaluator]:
         return [key for key, _ in self.keys]
 
+    @property
+    def _directions(self) -> list[bool]:
+        return [descending for _, descending in self.keys]
+
+    async def _keys_of(self, batch: Batch) -> list[Vector]:
+        return [await key.vector(self.run, batch) for key, _ in self.keys]
+
     async def accept(self, batch: Batch) -> Batches:
         _, end = self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
-        keys = [await key.vector(self.run, batch) for key, _ in self.keys]
+        keys = await self._keys_of(batch)
         if self.outer is not None:
             if end is not None and self.run.charge_group is not None:
                 is_numeric = all(type(key) is Numbers for key in keys)
@@ -120,9 +131,7 @@ class Sort(BatchStage, BlockingStage):
             last = np.array([len(batch) - 1])
             is_ordered = batch.column(self.presorted).take(last).values()[0]
             latest = keys[0].take(last)
-        if len(batch) > 2 * count and (best := _best(keys[0], self.keys[0][1], count)) is not None:
-            batch, keys = batch.take(best), [key.take(best) for key in keys]
-        await self._hold(batch, keys)
+        await self._hold(*self._contenders(batch, keys, count))
         if is_ordered or self.blocks or self.recent_rows > 2 * count + BATCH // 2:
             self._end_block()
             (batch, keys), self.blocks = (block := _joined(self.blocks)), []
@@ -133,11 +142,17 @@ class Sort(BatchStage, BlockingStage):
                 worst = keys[0].take(order[count - 1 : count])
                 self.satisfied = self._precedes(worst.values()[0], latest.values()[0])
 
+    def _contenders(self, batch: Batch, keys: list[Vector], count: int) -> _Block:
+        """Drop rows whose first key shows that they are not among the best ``count``."""
+        if len(batch) <= 2 * count or (best := _best(keys[0], self._directions[0], count)) is None:
+            return _Block(batch, keys)
+        return _Block(batch.take(best), [key.take(best) for key in keys])
+
     def _precedes(self, worst: Any, latest: Any) -> bool:
         """Return True if no row whose first key is ``latest`` or after it can replace ``worst``."""
         one, other = sort_key(worst), sort_key(latest)
         if one == other:
-            return len(self.keys) == 1
+            return len(self.keys) == 1  # an index lists equal keys in the order of ``ties``
         return (one > other) == self.keys[0][1]
 
     async def _hold(self, batch: Batch, keys: list[Vector]) -> None:
@@ -168,12 +183,23 @@ class Sort(BatchStage, BlockingStage):
     async def _order(self, blocks: list[_Block]) -> Array:
         """Return the indexes that sort the rows of ``blocks``."""
         count, keys = sum(len(it.rows) for it in blocks), list[tuple[Vector, bool]]()
-        directions = [False] * (self.outer is not None) + [it for _, it in self.keys]
+        directions = [False] * (self.outer is not None) + self._directions
         for index, descending in enumerate(directions):
             if (key := await self._numbers([it.keys[index] for it in blocks], count)) is not None:
                 keys.append((key, descending))
         await self.run.spend(10 + min(count, VECTOR_ROWS) * len(keys) // 10)
-        return await compute(count * len(keys), partial(_lexsort, keys, count))
+        order = await compute(count * len(keys), partial(_lexsort, keys, count))
+        for tie in self.ties:
+            if not await compute(count * len(keys), partial(_has_ties, keys, order)):
+                break
+            parts = []
+            for block in blocks:
+                parts.append(tie.by_id(block.rows))
+                await self.run.spend(len(block.rows) // 4)
+            if (key := await self._numbers(parts, count)) is not None:
+                keys.append((key, False))
+                order = await compute(count * len(keys), partial(_lexsort, keys, count))
+        return order
 
     async def _numbers(self, parts: list[Vector], count: int) -> Vector | None:
         """Return numbers that sort as the ``count`` keys in ``parts`` do, or None if all tie."""
@@ -250,6 +276,11 @@ class Sort(BatchStage, BlockingStage):
         elif begin or end is not None:
             owners = np.concatenate([integers(it.keys[0]) for it in self.blocks]).take(order)
             order = order[within(self.outer.ranks(owners), begin, end)]
+        async with aclosing(self._rows_at(order)) as outputs:
+            async for output in outputs:
+                yield output
+
+    async def _rows_at(self, order: Array) -> AsyncGenerator[Batch, None]:
         blocks = [it.rows for it in self.blocks]
         size = BATCH if all(type(it) is RowBatch for it in blocks) else VECTOR_ROWS
         fitting = sum(map(len, blocks)) * _BLOCK_BYTES // max(self.kept_bytes, 1)
@@ -306,8 +337,21 @@ def _reversed(data: Array) -> Array:
     return -data if data.dtype.kind == "f" else ~data
 
 
+def _has_ties(keys: list[tuple[Vector, bool]], order: Array) -> bool:
+    is_tied = np.ones(len(order) - 1, np.bool_)
+    for data in _sort_arrays(keys):
+        ordered = data.take(order)
+        is_tied &= ordered[1:] == ordered[:-1]
+    return bool(is_tied.any())
+
+
 def _lexsort(keys: list[tuple[Vector, bool]], count: int) -> Array:
-    """Return the indexes that sort by these numbers. Null and NaN come last in ascending order."""
+    """Return the indexes that sort by these numbers."""
+    return np.lexsort(_sort_arrays(keys)[::-1]) if keys else np.arange(count)
+
+
+def _sort_arrays(keys: list[tuple[Vector, bool]]) -> list[Array]:
+    """Null and NaN come last in ascending order."""
     arrays: list[Array] = []
     for key, descending in keys:
         assert type(key) is Numbers
@@ -317,4 +361,4 @@ def _lexsort(keys: list[tuple[Vector, bool]], count: int) -> Array:
         if data.dtype.kind == "f" and (is_nan := np.isnan(data)).any():
             data, flags = np.where(is_nan, 0.0, data), [*flags, is_nan]
         arrays += map(_reversed, [*flags, data]) if descending else [*flags, data]
-    return np.lexsort(arrays[::-1]) if arrays else np.arange(count)
+    return arrays

@@ -85,8 +85,8 @@ DISTRIBUTED = [
     P + "RETURN p.n ORDER BY p.n SKIP 55",
     P + "RETURN p.n ORDER BY p.n SKIP 55 LIMIT $most",
     P + "RETURN p.n ORDER BY p.mixed, p.n",
-    P + "RETURN p.n LIMIT 0",
-    P + "WITH p.n AS n SKIP 3 LIMIT 50 RETURN count(n)",
+    P + "WHERE p.n > 0 RETURN p.n LIMIT 0",
+    P + "WITH DISTINCT p.n AS n SKIP 3 LIMIT 50 RETURN count(n)",
     P + "WITH p.city AS c ORDER BY p.n LIMIT 9 WHERE p.n % 2 = 0 RETURN c",
     P + "WITH p.city AS c ORDER BY p.n WHERE p.n % 20 = 0 RETURN collect(c)",
     P + "WITH p ORDER BY p.n LIMIT 3 MATCH (p)-[r]->(q) RETURN p.n, r.step, q.n",
@@ -118,6 +118,7 @@ FAILING = [
     P + "RETURN percentileDisc(p.n, $bad)",
 ]
 LOCAL = [
+    P + "WITH p.n AS n SKIP 3 LIMIT 50 RETURN count(n)",
     "MATCH (:Person)-[:KNOWS]->(q) RETURN count(DISTINCT q)",
     "MATCH (p:Person) WHERE p.n > rand() + 59 RETURN p.n",
     "MATCH (p:Person {n: 1})-[:KNOWS*]->(q) WITH q ORDER BY q.n RETURN DISTINCT q.city",
@@ -508,6 +509,32 @@ def test_the_piece_of_a_server_that_dies_is_counted_once() -> None:
             await next(it for it in world.nodes[1:] if it.cluster.node.node_id in waiting).crash()
             release.set()
             assert (await statement).rows == [[SUM]]
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.parametrize("kind", ["fragment", pytest.param("gather", marks=pytest.mark.full)])
+def test_a_holder_that_hangs_delays_one_statement_briefly(monkeypatch, kind) -> None:
+    owner, name, text = {
+        "fragment": (fragment_server, "_run", TOTAL),
+        "gather": (gathers.GatherServer, "_generation_for", f"OPTIONAL {TOTAL}"),
+    }[kind]
+    compute, hung, cancelled = getattr(owner, name), [], []
+
+    async def hanging(server, request):
+        if not hung or server is hung[0]:
+            hung.append(server)
+            try:
+                await asyncio.Event().wait()
+            finally:
+                cancelled.append(server)
+        return await compute(server, request)
+
+    async def scenario(world):
+        monkeypatch.setattr(owner, name, hanging)
+        for timeout_ms in 4_500, 1_000:
+            assert (await run(world, text, timeout_ms=timeout_ms)).rows == [[SUM]]
+        await world.until(lambda: len(cancelled) == len(hung) == 1, 0.5, "the request has ended")
 
     on_five_servers(scenario)
 
