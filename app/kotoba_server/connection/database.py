@@ -23,7 +23,7 @@ __all__ = [
 
 _SUGGESTION: Final = re.compile(
     r"\bkotoba(?= (?:(?P<of_database>restore|partitions|indexes)"
-    r"|--database|members|issues|status|rebalance|backups?|keys"
+    r"|--database|members|issues|status|rebalance|backups?|keys|transactions|cypher"
     r"|standby (?:status|stop(?= --empty|$)))\b)"
 )
 """Messages suggest the other forms of ``standby`` for the other cluster."""

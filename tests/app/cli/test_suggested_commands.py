@@ -32,6 +32,7 @@ def kotoba(capsys, respx_mock):
         ("kotoba restore --give-up", f"{SAME} --database shop restore --give-up"),
         ("kotoba --database crm restore", f"{SAME} --database crm restore"),
         ("kotoba standby stop --empty", f"{SAME} standby stop --empty"),
+        ("kotoba transactions", f"{SAME} transactions"),
         ("kotoba standby stop at the primary", "kotoba standby stop at the primary"),
     ],
 )
