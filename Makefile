@@ -36,7 +36,7 @@ SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install-and-tck test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
@@ -115,8 +115,11 @@ test-slow: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
 
 test-operations: test-slow # its earlier name
 
+# With --keep-going, every stage runs whatever the others report.
+test-all: test test-slow test-full test-containers test-newest-python test-install-and-tck
+
 # The installation tests use one core, so the TCK and the simulator run beside them.
-test-all: test test-slow test-full test-containers test-newest-python
+test-install-and-tck:
 	@$(MAKE) --no-print-directory -j 2 test-install tck-all sim-ci
 
 test-full: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
@@ -169,7 +172,7 @@ else
 endif
 
 tck-all: $(READY)
-	@for cache in on off evicting reopened sharded; do $(MAKE) --no-print-directory tck CACHE=$$cache || exit; done
+	@status=0; for cache in on off evicting reopened sharded; do $(MAKE) --no-print-directory tck CACHE=$$cache || status=1; done; exit $$status
 
 manual: $(READY)
 	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'
