@@ -6,7 +6,8 @@ its work done. Entities written in the meantime stay, except edges of deleted no
 
 Edges are deleted first, so that a hub takes many small transactions instead of a large one that
 blocks other writers. A few hundred deletions per transaction are several times faster than single
-ones. If such a transaction fails, its deletions are retried individually.
+ones. A transaction that meets an obstacle is retried as single deletions. Those would add to an
+overload, so a slow one is retried in parts, and one that is not admitted is left to the next step.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sequence
+from math import ceil
 from typing import Final, NamedTuple
 
 import msgspec
@@ -22,7 +24,14 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.write.writes import Writes
-from cluster_core.errors import InvalidRequest, KotobaError, NotFound, PreconditionFailed
+from cluster_core.errors import (
+    InvalidRequest,
+    KotobaError,
+    NotFound,
+    OutcomeUnknown,
+    Overloaded,
+    PreconditionFailed,
+)
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.requests.operations import (
     BatchOperation,
@@ -45,6 +54,9 @@ DELETIONS_PER_TRANSACTION: Final = 500
 
 DELETIONS_IN_FLIGHT: Final = 2_000
 """Deletions in flight: half of the writes that a server admits."""
+
+PARTS_AFTER_TIMEOUT: Final = 4
+"""Half of the time is left then, in which half of the deletions would time out again."""
 
 
 class Cleared(msgspec.Struct, frozen=True, kw_only=True):
@@ -205,15 +217,19 @@ class BulkDelete:
         return outcomes
 
     async def _together(
-        self, operations: Sequence[Operation], deadline: float
+        self, operations: Sequence[Operation], deadline: float, *, may_split: bool = True
     ) -> Sequence[OperationResult | KotobaError]:
-        """Run the operations in one transaction, or individually if that fails."""
+        """Run the operations in one transaction, or else in parts or individually."""
         steps = [BatchOperation(one) for one in operations]
         try:
             together = await self._writes.transaction(
                 steps, idempotency_key=None, principal="", deadline=_half_way(deadline)
             )
             return together.results
+        except (Overloaded, OutcomeUnknown) as error:
+            if may_split and isinstance(error, OutcomeUnknown):
+                return await self._in_parts(operations, deadline)
+            return [error] * len(steps)
         except KotobaError as error:
             log.debug("deleting one by one: %s", error.detail)
         try:
@@ -222,6 +238,18 @@ class BulkDelete:
             )
         except KotobaError as error:
             return [error] * len(steps)
+
+    async def _in_parts(
+        self, operations: Sequence[Operation], deadline: float
+    ) -> Sequence[OperationResult | KotobaError]:
+        """Run smaller transactions in turn, until one of them is too much as well."""
+        outcomes: list[OperationResult | KotobaError] = []
+        for part in in_chunks(operations, ceil(len(operations) / PARTS_AFTER_TIMEOUT)):
+            if outcomes and isinstance(outcomes[-1], Overloaded | OutcomeUnknown):
+                outcomes += outcomes[-1:] * len(part)
+            else:
+                outcomes += await self._together(part, deadline, may_split=False)
+        return outcomes
 
     async def _edges_of(self, vertices: Sequence[Vertex], deadline: float) -> list[Edge]:
         if not vertices:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 
 import pytest
 
@@ -11,7 +12,8 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.statements.execution import delete_all
 from cluster_core.coordinator.statements.execution.delete_all import Cleared
-from cluster_core.errors import InvalidRequest
+from cluster_core.coordinator.write.writes import Writes
+from cluster_core.errors import InvalidRequest, OutcomeUnknown, Overloaded
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, Operation, UpdateNode
 from cluster_core.scan.plan import Count, Get
@@ -90,6 +92,32 @@ async def test_a_hub_is_deleted_in_small_chunks(
     steps = await clear(node, "Person", limit=100)
     assert sum(step.edges for step in steps) == 49
     assert await count_of(node, "nodes") == 0
+
+
+@pytest.mark.parametrize(
+    ("error", "size_max", "expected_sizes", "left"),
+    [
+        (Overloaded, 0, [20], 20),
+        (OutcomeUnknown, 0, [20, 5], 20),
+        (OutcomeUnknown, 5, [20, 5, 5, 5, 5], 0),
+    ],
+)
+async def test_overload_causes_no_single_deletions(
+    node, monkeypatch, error, size_max, expected_sizes, left
+):
+    await people(node, 20)
+    sizes, transaction = [], Writes.transaction
+
+    async def limited(self, operations, **options):
+        sizes.append(len(operations))
+        if len(operations) > size_max:
+            raise error("too much")
+        return await transaction(self, operations, **options)
+
+    monkeypatch.setattr(Writes, "transaction", limited)
+    with pytest.raises(error) if left else nullcontext():
+        await node.delete_nodes("Person")
+    assert (sizes, await count(node, "Person")) == (expected_sizes, left)
 
 
 async def test_a_repeated_step_is_idempotent(node: KotobaCluster) -> None:
