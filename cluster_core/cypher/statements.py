@@ -15,6 +15,7 @@ from cluster_core.cypher.notifications import Notification
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Path
+from cluster_core.errors import KotobaError
 from cluster_core.scan.previews import preview
 from cluster_core.scan.results import ServedConsistency
 
@@ -228,6 +229,10 @@ class ResultStream(Protocol):
         """Stop the statement and release its resources, unless it has already ended."""
         ...
 
+    def end_error(self) -> KotobaError:
+        """Return the error that its calls raise once it has ended."""
+        ...
+
 
 class Statement(NamedTuple):
     """A prepared statement with its parameters."""
@@ -280,4 +285,8 @@ class CypherTransaction(Protocol):
 
     def rollback(self) -> None:
         """Abort the transaction, unless it has already ended."""
+        ...
+
+    def end_error(self) -> KotobaError:
+        """Return the error that its calls raise once it has ended."""
         ...

@@ -27,7 +27,6 @@ from kotoba_server.bolt.session import Session, State
 from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
-from kotoba_server.gateway.problems import Draining
 from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
 from kotoba_server.http.protocol import MeteredTransport
 
@@ -127,7 +126,7 @@ class BoltConnection(asyncio.Protocol):
         """Answer the next message in advance, since a COMMIT without an answer is in doubt."""
         is_idle = not self._is_answering and not self._waiting
         if is_idle and self._handler and self._handler.session.state is State.TRANSACTION:
-            self._refused = Draining()
+            self._refused = self._handler.shutdown_error()
             self._wake()
 
     # asyncio.Protocol

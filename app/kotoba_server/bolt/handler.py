@@ -55,7 +55,7 @@ from kotoba_server.gateway.access.rate_limits import TokenBucket
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.parsing.parameter_memory import Claim
 from kotoba_server.gateway.ports import CypherDatabase
-from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
+from kotoba_server.gateway.problems import Draining, Forbidden, Unauthorized, presentable
 from kotoba_server.gateway.rendering.row_chunks import CHUNKED_ROWS_MIN, row_chunks, scalar_columns
 
 if TYPE_CHECKING:
@@ -192,6 +192,12 @@ class BoltHandler:
             self._client.leave()
         if not self._commits:
             self._cancel_scope.cancel()
+
+    def shutdown_error(self) -> KotobaError:
+        """Return the error for an aborted transaction. It is transient only if a retry is safe."""
+        if self._transaction is None or self._transaction.is_open:
+            return Draining()
+        return presentable(self._transaction.end_error(), doing="stopping")
 
     def refuse(self, error: KotobaError) -> None:
         """Report ``error`` and end the session."""

@@ -6,7 +6,7 @@ import json
 import httpx
 import pytest
 from neo4j import AsyncGraphDatabase, GraphDatabase
-from neo4j.exceptions import ServiceUnavailable, TransientError
+from neo4j.exceptions import ClientError, ServiceUnavailable, TransientError
 
 from cluster_core.topology.membership import bootstrap
 from kotoba_server.daemon import drain
@@ -135,6 +135,22 @@ async def test_a_statement_with_committed_batches_must_not_be_retried(server, mo
     await (await server.begin_drain())
     problem = (await request).json()
     assert (problem["code"], problem["committed"]) == ("terminated", await server.orders())
+
+
+async def test_an_open_transaction_with_committed_batches_must_not_be_retried(server, monkeypatch):
+    monkeypatch.setattr(drain, "DRAIN_S", 0)
+    batches = "CALL apoc.periodic.iterate('RETURN 1 AS i', 'CREATE (:Order)', {})"
+    begun = (await server.http.post("/v1/cypher/transactions", json={})).json()["id"]
+    await server.cypher(batches, transaction=begun)
+    async with server.driver.session() as session:
+        transaction = await session.begin_transaction()
+        await (await transaction.run(batches)).consume()
+        await (await server.begin_drain())
+        assert await server.orders() == 2
+        with pytest.raises(ClientError, match="terminated"):
+            await transaction.commit()
+    response = await server.http.post(f"/v1/cypher/transactions/{begun}/commit", json={})
+    assert response.json()["code"] == "terminated"
 
 
 @pytest.mark.process

@@ -237,11 +237,13 @@ class Activity:
                 self.on_terminate()
         return "committing" if self.is_committing else "terminated"
 
+    def _has_lasting_effects(self) -> bool:
+        """Return True if it has had effects that a rollback does not undo."""
+        return bool(self.committed_changes or self.graph_additions or self.journal)
+
     def _is_repeatable(self) -> bool:
-        """Return False if it has had effects that a rollback does not undo."""
-        return not (
-            self._outer or self.committed_changes or self.graph_additions or self.journal
-        ) and self.privileges <= {"access", "read", "write"}
+        uses_only_data = self.privileges <= {"access", "read", "write"}
+        return uses_only_data and not (self._outer or self._has_lasting_effects())
 
     def preempt(self) -> bool:
         is_running = self.reason is None and self.number in self._registry.running
@@ -252,7 +254,7 @@ class Activity:
     def error(self) -> KotobaError:
         if self.reason is _PREEMPTED and self._is_repeatable():
             return preempted()
-        may_retry = self.reason is _SHUTDOWN and not (self.graph_additions or self.journal)
+        may_retry = self.reason is _SHUTDOWN and not self._has_lasting_effects()
         kind = TerminatedByShutdown if may_retry else Terminated
         return kind(f"the transaction was terminated {self.reason}")
 

@@ -394,7 +394,7 @@ class OpenTransaction:
         self._timers.clear(self._expire)
         self._slots.release(self._activity.tenant)
         for one in self._suspended.copy():
-            one.close(self._end_error())
+            one.close(self.end_error())
 
     def _expire(self) -> None:
         self._has_expired = True
@@ -405,10 +405,10 @@ class OpenTransaction:
 
     def _require_open(self) -> SnapshotStore:
         if self._store is None:
-            raise self._end_error()
+            raise self.end_error()
         return self._store
 
-    def _end_error(self) -> KotobaError:
+    def end_error(self) -> KotobaError:
         if self._activity.reason is not None:
             return self._activity.error()
         if self._has_expired:
@@ -431,7 +431,7 @@ class OpenTransaction:
 
     def _adopt(self, statement: SuspendedStatement) -> None:
         if self._store is None:
-            statement.close(self._end_error())
+            statement.close(self.end_error())
             return
         if not self._suspended:
             self._suspended_at = asyncio.get_running_loop().time()
