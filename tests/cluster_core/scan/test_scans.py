@@ -102,7 +102,7 @@ async def test_only_a_read_without_a_snapshot_checks_the_label_again(
 async def test_a_local_scan_decodes_each_record_once_and_in_batches(monkeypatch):
     batches, decode = [], records.decode_all_properties
     monkeypatch.setattr(
-        records, "decode_all_properties", lambda it: batches.append(it) or decode(it)
+        records, "decode_all_properties", lambda it, *more: batches.append(it) or decode(it, *more)
     )
     cluster = posts(1)
     monkeypatch.setattr(records, "decode_properties", None)
