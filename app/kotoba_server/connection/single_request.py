@@ -125,7 +125,8 @@ def failure_line(error: KotobaError) -> str:
 def _advice(code: str, detail: str) -> str:
     lacks_default = "access on database neo4j," in detail.lower().replace("`", "")
     if code == "forbidden" and lacks_default and database() is None:
-        return "; choose another with --database NAME, also if that is your home database"
+        advice = "; choose another with --database NAME, also if that is your home database"
+        return "" if "--database" in detail else advice
     if code in ("unauthorized", "forbidden") and "user" in credentials():
         return ""  # the hints are about keys
     if code == "no_leader":

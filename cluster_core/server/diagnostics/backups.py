@@ -50,7 +50,8 @@ def restore_unprotected(facts: Facts) -> Iterator[Issue]:
         yield Issue(
             code="restore_unprotected",
             severity="warning",
-            summary="the restored data needed a password or an API key, and here it needs none",
+            summary="the restored data needed a password or an API key, "
+            "and all databases here are open to every client",
             action="Create the first user or key, which turns authentication on",
             command="kotoba keys create NAME --role admin",
         )

@@ -43,7 +43,7 @@ def copy_missing(facts: Facts) -> Iterator[Issue]:
         code="copy_missing",
         severity="warning",
         summary=f"{counted(lacking)} missing a replica{more}",
-        action="Do not stop a server during the repair; see how far it is"
+        action="Do not stop a server during the repair; watch its progress"
         if damaged.issuperset(map(name_of, missing))
         else "Start the missing servers, or watch the re-replication",
         command="kotoba rebalance",

@@ -12,7 +12,10 @@ __all__ = ["add_server_command", "counted", "duration", "listed", "make_room"]
 
 def add_server_command(facts: Facts) -> str:
     """Return the command that starts another server and joins it to the cluster."""
-    return f"kotoba-cluster --node-id=NAME --address=HOST:PORT --peers={facts.entrance}"
+    return (
+        "kotoba-cluster --node-id=NAME --address=HOST:PORT --bolt-address=HOST:BOLT_PORT "
+        f"--peers={facts.entrance}"
+    )
 
 
 def make_room(facts: Facts, name: NodeName) -> tuple[str, str]:

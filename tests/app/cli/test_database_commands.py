@@ -96,10 +96,12 @@ def test_a_transaction_stays_in_its_database(paths):
     ]
 
 
-def test_a_refusal_for_the_default_database_suggests_the_option(respx_mock, capsys):
+@pytest.mark.parametrize("home", [None, "shop"])
+def test_a_refusal_for_the_default_database_suggests_the_option_once(respx_mock, capsys, home):
     with pytest.raises(Forbidden) as refusal:
-        Requirements().authorize(Principal("ada", "user:ada", is_user=True), "neo4j")
+        Requirements().authorize(Principal("ada", "user:ada", is_user=True, home=home), "neo4j")
     problem = {"code": "forbidden", "detail": refusal.value.detail}
     respx_mock.route().respond(403, json=problem)
     assert kotoba("cypher", "RETURN 1") == 1
-    assert "--database NAME" in capsys.readouterr().err
+    _, suggested = capsys.readouterr().err.split("--database")
+    assert suggested.strip().startswith(home or "NAME")

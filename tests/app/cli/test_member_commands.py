@@ -210,7 +210,7 @@ def test_a_member_can_be_removed_retained_and_changed(capsys: pytest.CaptureFixt
     assert kotoba("members", "remove", "node3") == 0
     assert lines_of(capsys) == [
         "node3 leaves when its 64 replicas have moved; until then it has to run",
-        "  how far it is: kotoba members --watch",
+        "  to see the progress: kotoba members --watch",
         "  to keep it: kotoba members keep node3",
     ]
     removal.respond(202, json=member("node3", state="lost"))

@@ -453,7 +453,10 @@ def test_a_server_with_the_name_of_another_is_not_mistaken_for_it() -> None:
 def test_lowering_a_weight_is_advised_only_if_others_can_take_the_replicas() -> None:
     few = with_report("node2", disk_free_bytes=0)
     (issue,) = issues_in(few)
-    assert issue.command == "kotoba-cluster --node-id=NAME --address=HOST:PORT --peers=node1:7080"
+    assert issue.command == (
+        "kotoba-cluster --node-id=NAME --address=HOST:PORT --bolt-address=HOST:BOLT_PORT "
+        "--peers=node1:7080"
+    )
     assert "on node2, or start another server" in issue.action
     reports = {**few.reports, "node4": report()}
     (issue,) = issues_in(replace(few, members=[*few.members, member("node4")], reports=reports))

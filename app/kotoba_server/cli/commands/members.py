@@ -198,7 +198,7 @@ def _removal(member: Member) -> Notice:
     name = member["node_id"]
     if member["state"] == "removed":
         return Notice(f"{name} is removed: it can be switched off")
-    follow = "how far it is: kotoba members --watch"
+    follow = "to see the progress: kotoba members --watch"
     if member["state"] == "lost":
         again = "started with an empty data folder and --peers of any member, it joins again"
         return Notice(f"{name} is forced out; others replace it", advice=(again, follow))
@@ -238,7 +238,7 @@ def give_up(url: str, name: str) -> None:
     """Start re-replication of a dead server's replicas."""
     member = request(url, "PATCH", _path(name), body={"given_up": True})
     again = "it stays a member, and gets its share again when it comes back"
-    follow = "how far it is: kotoba rebalance --watch"
+    follow = "to see the progress: kotoba rebalance --watch"
     left = _replicas(member["replicas"])
     console().print(page([Notice(f"others replace {left} of {name}", advice=(again, follow))]))
 
