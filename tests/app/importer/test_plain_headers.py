@@ -146,6 +146,21 @@ def test_a_period_is_not_taken_for_the_ends(tmp_path, content):
 
 
 @pytest.mark.parametrize(
+    ("ends", "warns"),
+    [
+        ("2020-01-31,2021-01-31", True),
+        ("9:00,17:00", True),
+        ("2001,7", False),
+        ("10.0.0.1,10.0.0.2", False),
+    ],
+)
+def test_a_period_that_would_become_nodes_gets_a_warning(tmp_path, ends, warns):
+    files = {"e.csv": f"userId,movieId,from,to\n1,2,{ends}\n"}
+    source, _ = planned(tmp_path, files, [], ["R=e.csv"], create_missing_nodes=True)[-1]
+    assert any("look like a period" in note for note in source.notes) == warns
+
+
+@pytest.mark.parametrize(
     ("start", "nodes", "labels", "spaces", "note"),
     [
         ("userId", ["Book=n.csv"], [], ("User", ""), "its own ID space"),

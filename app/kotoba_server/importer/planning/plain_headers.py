@@ -59,6 +59,7 @@ _DIRECTIONS: Final = frozenset({"directed", "undirected", "mixed"})
 _LABELS: Final = re.compile(r"[^\W\d]\w*(?:;\w+)*")
 _YEAR: Final = re.compile(r"(1[5-9]|20)\d\d(\.0)?")
 _NUMBER_OR_TIME: Final = re.compile(r"-?\d[\d.,:/TZAPM +-]*$|.*\b(1[5-9]|20)\d\d\b")
+_DATE_OR_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./]\d{4}|\d\d?:\d\d")
 _QUALIFIED_ID: Final = re.compile(r"(?i)([^\W\d]\w*)\.id(?:\.\d)?")
 
 
@@ -364,6 +365,12 @@ def _best_pair(file: _File, nodes: Sequence[_File]) -> Sequence[_Plain]:
             start, end = (plain.field.text for plain in pair)
             file.notes.append(f"the ends are {start} and {end} (--map COLUMN=:START_ID)")
             return pair
+    if first and any(map(_DATE_OR_TIME.match, first[0].values)) and _is_range(first, (), nodes):
+        start, end = (plain.field.text for plain in first)
+        file.notes.append(
+            f"the ends {start} and {end} look like a period "
+            "(--map COLUMN=:START_ID and --map COLUMN=:END_ID choose others)"
+        )
     return first
 
 
