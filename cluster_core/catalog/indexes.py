@@ -450,7 +450,7 @@ def require_room_for(count: int, limits: LimitConfig, cluster_version: int) -> N
     """Raise TooLarge unless a cluster may have ``count`` indexes."""
     if count > limits.indexes_max:
         raise TooLarge(
-            f"the cluster would have more than {limits.indexes_max:,} indexes and constraints; "
+            f"the database would have more than {limits.indexes_max:,} indexes and constraints; "
             "drop some, or raise the setting indexes_max",
             limit=limits.indexes_max,
         )

@@ -266,7 +266,7 @@ class LimitConfig:
     property_name_bytes_max: int = _setting(256, Subject.DATA, le=4_096)
     """Maximum length of a property name."""
     indexes_max: int = _setting(10_000, Subject.DATA, le=INDEXES_CEILING)
-    """Maximum indexes and constraints in the cluster.
+    """Maximum indexes and constraints in each database.
 
     The meta leader's value applies."""
     label_count_max: int = _setting(100, Subject.DATA, le=10_000)
