@@ -16,6 +16,7 @@ nav:
   - index.md
   - Start:
       - start/quickstart.md
+      - start/tutorial.md
       - start/data-model.md
       - start/neo4j.md
   - Use:
@@ -25,6 +26,7 @@ nav:
       - use/export.md
       - use/load-csv.md
       - use/cypher.md
+      - use/slow-queries.md
       - use/cypher-functions.md
       - use/procedures.md
       - use/administration.md
@@ -38,6 +40,7 @@ nav:
       - use/dashboard.md
       - use/embedding.md
   - Operate:
+      - operate/checklist.md
       - operate/deployment.md
       - operate/docker.md
       - operate/kubernetes.md

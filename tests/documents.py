@@ -61,7 +61,7 @@ _EXIT_CODE: Final = "its exit code is "
 _QUESTION: Final = b"type yes to go on: "
 
 _EQUAL_EVERYWHERE: Final = (
-    (re.compile(r"bafyrei[a-z2-7]{52}"), "<CID>"),
+    (re.compile(r"bafyrei[a-z2-7]{52}|bafy…[a-z2-7]{4}"), "<CID>"),
     (re.compile(r"\b[0-9]{13}\.[0-9]{5}\b"), "<TIMESTAMP>"),
     (re.compile(r"\b[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+Z"), "<TIME>"),
     (re.compile(r"\bdate: \w{3}, .{20} GMT"), "date: <DATE>"),

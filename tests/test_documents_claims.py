@@ -63,6 +63,7 @@ _CLUSTER: Final = "test_cluster_documents.py"
 
 CLAIMS: Final = (
     Claim("README.md", _PIP, begin=("make run", ". .venv/"), count=2),
+    Claim("README.md", _USAGE, begin=(".venv/bin/kotoba ",), count=1),
     Claim("README.md", _USAGE, under="Import and query", count=3),
     Claim("clients/other-languages.md", _PIP, begin=("pip ",), count=1),
     Claim("clients/other-languages.md", "clients/test_other_languages.py", count=2),
@@ -71,6 +72,8 @@ CLAIMS: Final = (
     Claim("docs/start/quickstart.md", _PIP, under="Install"),
     Claim("docs/start/quickstart.md", _PIP, under="Run the demo", count=1),
     Claim("docs/start/quickstart.md", _CLUSTER, "Survive a server failure", "console"),
+    Claim("docs/start/tutorial.md", "test_tutorial_documents.py"),
+    Claim("docs/operate/checklist.md", "test_tutorial_documents.py"),
     Claim("docs/start/data-model.md", "test_bulk_document.py", count=1),
     Claim("docs/use/csv.md", "app/cli/test_import_dry_run.py", count=1),
     Claim("docs/start/neo4j.md", _BOLT_IMPORT, begin=("kotoba import --from ",), count=1),

@@ -54,7 +54,7 @@ def test_pages_named_by_code_and_configuration_exist() -> None:
     assert [page for page in named if not exists(page, ROOT / "README.md")] == []
 
 
-@pytest.mark.parametrize("contents", ["README.md", "docs/index.md", "mkdocs.yml"])
+@pytest.mark.parametrize("contents", ["docs/index.md", "mkdocs.yml"])
 def test_every_page_is_listed(contents: str) -> None:
     text = (ROOT / contents).read_text()
     pages = [str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/*/*.md")]

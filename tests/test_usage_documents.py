@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -44,6 +45,11 @@ def shell(db: Client, server: dict[int, int], tmp_path: Path) -> Iterator[Shell]
     """A shell whose server has an empty graph."""
     with Shell(tmp_path, server) as opened:
         yield opened
+
+
+def test_the_first_query_of_the_readme_prints_the_documented_output(shell: Shell) -> None:
+    _run, _test, query, *_ = session_of(README)
+    check(replace(query, text=query.text.removeprefix(".venv/bin/")), shell)
 
 
 def test_the_readme_imports_two_files_and_queries_them(shell: Shell, tmp_path: Path) -> None:

@@ -38,9 +38,7 @@ def address(tmp_path: Path) -> Iterator[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "document", ["clients/python/README.md", "docs/use/clients.md", "docs/start/data-model.md"]
-)
+@pytest.mark.parametrize("document", ["clients/python/README.md", "docs/use/clients.md"])
 def test_the_python_example_prints_the_documented_output(
     document: str, address: str, tmp_path: Path
 ) -> None:

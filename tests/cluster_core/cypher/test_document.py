@@ -15,10 +15,18 @@ from tests.documents import ROOT, blocks_of
 
 @pytest.mark.parametrize(
     "page",
-    ["administration.md", "algorithms.md", "cypher.md", "gds.md", "procedures.md", "search.md"],
+    [
+        "start/data-model.md",
+        "use/administration.md",
+        "use/algorithms.md",
+        "use/cypher.md",
+        "use/gds.md",
+        "use/procedures.md",
+        "use/search.md",
+    ],
 )
 async def test_the_examples_return_the_documented_results(page: str) -> None:
-    text = "".join(blocks_of(ROOT / "docs/use" / page, "cypher"))
+    text = "".join(blocks_of(ROOT / "docs" / page, "cypher"))
     examples = re.findall(r"(.+?);\n((?://[^\n]*\n)*)", text, re.DOTALL)
     assert len(examples) == text.count(";\n") > 0
     async with single_node(ClusterConfig(partition_count=4)) as node:
