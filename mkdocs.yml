@@ -57,6 +57,8 @@ nav:
       - operate/monitoring.md
   - Reference:
       - reference/http-api.md
+      - reference/http-json.md
+      - reference/http-cluster.md
       - reference/cli.md
       - configuration.md
       - reference/limits.md

@@ -101,6 +101,8 @@ CLAIMS: Final = (
     Claim("docs/operate/upgrades.md", _SYSTEMD, count=4),
     Claim("docs/operate/users.md", "test_users_document.py", language="console"),
     Claim("docs/reference/http-api.md", "test_http_api_document.py", language="console"),
+    Claim("docs/reference/http-json.md", "test_http_api_document.py", language="console"),
+    Claim("docs/reference/http-cluster.md", "test_http_api_document.py", language="console"),
 )
 """A command belongs to the first claim that matches."""
 

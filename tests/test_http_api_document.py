@@ -1,4 +1,4 @@
-"""Tests the examples in docs/reference/http-api.md, and that it covers every endpoint."""
+"""Tests the examples on the pages of the HTTP API, and that they cover every endpoint."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from kotoba_server.gateway.problems import ERRORS_BY_CODE
 from tests.documents import ROOT, Shell
 from tests.sessions import play, session_of
 
-DOCUMENT: Final = ROOT / "docs/reference/http-api.md"
+PAGES: Final = [
+    ROOT / "docs/reference" / name for name in ("http-json.md", "http-api.md", "http-cluster.md")
+]
+TEXT: Final = "".join(page.read_text() for page in PAGES)
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 STEADY: Final = {"election_ticks": 50}
 """The session shows who leads, so a stall of the machine must not start an election."""
@@ -35,36 +38,34 @@ def test_the_example_session_gives_the_documented_output(
 ) -> None:
     ports = [int(node.address.rpartition(":")[2]) for node in cluster.nodes.values()]
     with Shell(tmp_path, dict(zip(SHOWN_PORTS, ports, strict=True))) as shell:
-        play(session_of(DOCUMENT), shell)
+        for page in PAGES:
+            play(session_of(page), shell)
 
 
 def test_every_endpoint_and_parameter_is_documented() -> None:
-    text = DOCUMENT.read_text()
     document: dict[str, Any] = json.loads((ROOT / "openapi" / "openapi.json").read_text())
     for path, operations in document["paths"].items():
         plain = path.replace("/databases/{database}/", "/")
-        assert plain.replace("{partition}", "{number}") in text, path
+        assert plain.replace("{partition}", "{number}") in TEXT, path
         for operation in operations.values():
             for parameter in operation.get("parameters", ()):
-                assert parameter["name"] in text, (path, parameter["name"])
+                assert parameter["name"] in TEXT, (path, parameter["name"])
 
 
 def test_every_error_code_is_documented() -> None:
-    text = DOCUMENT.read_text()
-    assert not [code for code in ERRORS_BY_CODE if f"`{code}`" not in text]
+    assert not [code for code in ERRORS_BY_CODE if f"`{code}`" not in TEXT]
 
 
 def test_every_event_type_is_documented() -> None:
     table = "".join(f"| `{one}` | {one.meaning} |\n" for one in EventType)
-    assert table in DOCUMENT.read_text(), f"this table should be there:\n\n{table}"
+    assert table in TEXT, f"this table should be there:\n\n{table}"
 
 
 def test_every_operation_and_query_kind_is_documented() -> None:
-    text = DOCUMENT.read_text()
     schemas: dict[str, Any] = json.loads((ROOT / "openapi" / "openapi.json").read_text())[
         "components"
     ]["schemas"]
     for schema in schemas.values():
         for name in ("op", "kind"):
             constant = schema.get("properties", {}).get(name, {}).get("const")
-            assert constant is None or constant in text, constant
+            assert constant is None or constant in TEXT, constant

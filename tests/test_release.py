@@ -48,7 +48,7 @@ def test_an_npm_package_has_the_version(name):
     [
         ("clients/typescript/README.md", r"kotoba-client-(.+)\.tgz"),
         ("docs/operate/kubernetes.md", r"/kotoba:([0-9.]+)"),
-        ("docs/reference/http-api.md", r'"version":"(\d+\.\d+\.\d+)"'),
+        ("docs/reference/http-cluster.md", r'"version":"(\d+\.\d+\.\d+)"'),
         ("docs/start/quickstart.md", r"seen by node\d (.+)"),
     ],
 )
