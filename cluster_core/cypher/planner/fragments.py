@@ -15,6 +15,13 @@ Any other aggregate               The keys and arguments of each row   Applies t
 ================================  ===================================  ==========================
 
 The split depends only on the text, so every server arrives at the same one.
+
+A random function, a procedure, ``LOAD CSV`` or a write ends the fragment. A statement has none if:
+
+- it starts with a lookup by key or id, an ordered index scan, a path selector, or no ``MATCH``;
+- it has a ``UNION`` or a guard such as ``apoc.util.validate``, or a procedure runs it;
+- it cuts a page from its matches without ``ORDER BY``;
+- pieces would read no property, or enumerate paths of which a later clause needs only the ends.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ That is only a shortcut. A group holds more memory than one row, and reads past 
 all its rows but the last. So it has a budget. If it exceeds that, or fails, its output is
 discarded and smaller groups are tried. A single row has no budget and streams its output, so the
 results and errors are those of running row by row. The subquery must have no side effects.
+
+Each row has its own pipeline if the subquery is random, calls a procedure, reads an index in order,
+or limits a scan or a variable-length pattern without sorting it.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 A call cannot be interrupted, and holds the automata of all its clauses at once. The estimates are
 upper bounds for ordinary text, from measurements of tantivy 0.27.
+
+A query above ``CALL_MAX`` is searched in several calls, whose scores are added up. If one automaton
+is too large, each word of the vocabulary is tested instead. For a phrase that repeats a frequent
+word many times, tantivy only requires the words, and the exact scoring checks their order.
 """
 
 from __future__ import annotations

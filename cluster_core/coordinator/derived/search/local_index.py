@@ -5,6 +5,12 @@ tear it. A snapshot below the floor gets a separate index, built for that timest
 
 In a sharded database the content has only the partitions of this server's replicas. That set is
 fixed: when the replicas move, a second task builds its replacement while it serves.
+
+When memory is short, content with outdated partitions gives way, even during its build or load.
+
+A saved copy is loaded even if the replicas have moved. It is not used if it belongs to another
+cluster, disaster recovery, definition or format, if a mode has changed or a replica has diverged,
+if it exceeds the budget, or if the change log no longer reaches back to its watermark.
 """
 
 from __future__ import annotations

@@ -4,6 +4,11 @@ A BM25 score depends on statistics of the whole index. A full-text search theref
 the counts of all partitions, and sends the totals with the query (distributed IDF). Both rounds
 read the same snapshot, so different replicas may answer them. The transaction's own writes stay
 here: holders only hide the stored rows that those replace.
+
+If a holder is down, builds, lags or lacks a partition, the other replicas are asked, until the
+statement times out. The error is ``too_large`` only if the index fits on none of them, and
+``unavailable`` if one is down or building. A holder charges a search to its own memory budget. It
+pins no rows between requests, so a late page of a stream may need an index of the old snapshot.
 """
 
 from __future__ import annotations

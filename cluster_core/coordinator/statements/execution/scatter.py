@@ -1,4 +1,9 @@
-"""Fragment client: sends the pieces of a fragment to the holders of their partitions."""
+"""Fragment client: sends the pieces of a fragment to the holders of their partitions.
+
+Other replicas are asked if a holder dies, is silent for an election timeout, is overloaded, has no
+cache ready, or runs another release. The statement asks that holder last from then on. Probes
+detect a lost request or answer. An error in a piece fails the statement.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 Rows and lists share child vectors, so a nested vector can stand for far more values than it holds.
 It is therefore counted as if nothing were shared. One that is beyond a limit is not an error: the
 values are then built as Python objects, which are weighed exactly, and yield in between.
+
+So are deeply nested values, ``.*`` in a map projection, and loops over a few short lists in a batch
+of objects. ``CASE``, ``coalesce`` and lists that mix types make objects too, in shorter batches.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Kernels on temporal values: components, comparison and arithmetic.
 
 They follow ``cypher/temporal/``. Whatever needs the rules of a named time zone declines.
+
+A local time in such a zone may be ambiguous or skipped. A vector has one type and one zone name, so
+a mixed batch declines too. A property column holds a date, or a datetime of the years 1678 to 2261
+without a zone name, in its 64 bits; other values are converted from objects.
 """
 
 from __future__ import annotations

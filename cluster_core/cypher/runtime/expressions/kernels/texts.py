@@ -5,6 +5,9 @@
 - Its regular expressions search, so they are anchored. Patterns that need padding decline.
 - It reads ``0x1f`` as a number and ``+1`` as none, so it converts only plain decimals.
 - An empty separator, or an empty string to replace, declines.
+
+Lone surrogates decline, because UTF-8 has none. So do lengths, separators and patterns that differ
+between rows, because Arrow takes them as constants.
 """
 
 from __future__ import annotations
