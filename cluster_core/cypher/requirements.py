@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final, Literal, NamedTuple
 
-from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
+from cluster_core.common.activity import SYSTEM_DATABASE
 from cluster_core.common.principals import PRIVILEGES, Principal, Privilege
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.errors import Forbidden, PasswordChangeRequired
@@ -88,7 +88,7 @@ def _refusal(principal: Principal, privilege: str, database: str) -> str:
         needed = f"the role {_KEY_ROLES.get(privilege, ADMIN)} for the database `{database}`"
     holder = "user" if principal.is_user else "API key"
     refusal = f"Permission denied: this statement requires {needed}, which your {holder} lacks"
-    if privilege == "access" and database == DATABASE and principal.home not in (None, DATABASE):
+    if privilege == "access" and principal.home not in (None, database):
         refusal += f". For your home database, name it: kotoba --database {principal.home}"
     return refusal
 
