@@ -20,14 +20,18 @@ def limit_reached(facts: Facts) -> Iterator[Issue]:
             holder = f"database {shortage.database}"
             if shortage.user and facts.shows_users:
                 holder = f"user {shortage.user} in {holder}"
+            remedy, command = "End the transactions", "kotoba transactions"
+            if shortage.resource.endswith("named graphs"):
+                remedy = "Drop the graphs"
+                command = f"kotoba --database {shortage.database} cypher 'CALL gds.graph.list()'"
             yield Issue(
                 code="limit_reached",
                 severity="notice",
                 summary=f"{name_of(server)} ran out of {shortage.resource} in the last "
                 f"{REPORTED_S / 60:.0f} minutes: {holder} held {shortage.percent} %",
-                action="End the transactions, or drop the named graphs, that it does not need, or "
+                action=f"{remedy} that it does not need, or "
                 f"raise --{shortage.setting.replace('_', '-')}",
-                command="kotoba transactions",
+                command=command,
                 nodes=[name_of(server)],
                 databases=[] if facts.databases is None else [shortage.database],
             )
