@@ -185,8 +185,8 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     rest: ResultStream | None = None
     """Set if ``rows`` are only a part of a streamed result. The caller must exhaust or close it.
 
-    No part is empty. All have the same ``timestamp``; take ``session`` and ``notifications`` from
-    the first, and the counters and the plan from the last.
+    No part is empty. All have the same ``timestamp``; take ``session`` from the first, and the
+    counters and the plan from the last. Any part may add ``notifications``.
     """
 
     @property
@@ -197,6 +197,10 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     def session(self) -> Timestamp:
         """The timestamp that the client's next read must observe."""
         return max(self.timestamp, self.asked_session)
+
+    def notifications_after(self, earlier: Sequence[Notification]) -> Sequence[Notification]:
+        """Return the notifications of the ``earlier`` parts and of this one, each once."""
+        return (*earlier, *(new for new in self.notifications if new not in earlier))
 
     def __repr__(self) -> str:
         return self._preview().line("CypherResult")

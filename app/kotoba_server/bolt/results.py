@@ -44,7 +44,7 @@ class OpenResult:
         self.database: Final = database
         self._claim = claim
         self.part = part
-        self.notifications: Final = part.notifications
+        self.notifications = part.notifications
         self.bookmark: Final = bookmark
         self._taken = 0
         self._is_computing = False
@@ -90,6 +90,7 @@ class OpenResult:
         self._is_computing = True  # after an error, the result is closed
         self.part, self._taken = await self.part.rest.next(), 0
         self._is_computing = False
+        self.notifications = self.part.notifications_after(self.notifications)
         self._own(self.part.memory)
 
     def _release_rows(self) -> None:

@@ -13,7 +13,9 @@ from neo4j._async.io import AsyncBolt
 from neo4j.exceptions import AuthError, CypherSyntaxError
 
 from cluster_core.coordinator.statements.execution import notifier
+from cluster_core.cypher.notifications import UNSTABLE_PAGE
 from cluster_core.cypher.runtime import result as result_buffer
+from cluster_core.cypher.runtime.operators import paging
 from kotoba_client import AsyncClient
 from kotoba_server.bolt import handler
 from tests.app.bolt.test_driver import VALUES, value_of
@@ -144,3 +146,18 @@ async def test_a_streamed_result_ends_with_its_notifications(server, monkeypatch
         response = await client.post("/v1/cypher", json={"statement": statement})
     assert "content-length" not in response.headers
     assert PRODUCT in response.text.splitlines()[-1]
+
+
+async def test_a_warning_from_later_parts_reaches_the_client_once(server, monkeypatch):
+    monkeypatch.setattr(result_buffer, "PART_BYTES", 1)
+    monkeypatch.setattr(paging.Page, "_lacks_memory", lambda _: True)
+    statement = """UNWIND range(1, 3000) AS n RETURN n UNION ALL
+    OPTIONAL MATCH (a:Nobody) UNWIND range(1, 3000) AS n RETURN n SKIP 1"""
+    async with driver_of(server, 5, 8) as driver:
+        summary = (await driver.execute_query(statement)).summary
+    assert [status.gql_status for status in summary.gql_status_objects] == ["01000", "00000"]
+    headers = {"authorization": f"Bearer {KEY}", "accept": "application/x-ndjson"}
+    async with httpx.AsyncClient(base_url=f"http://{server[1]}", headers=headers) as client:
+        response = await client.post("/v1/cypher", json={"statement": statement})
+    assert "content-length" not in response.headers
+    assert response.text.splitlines()[-1].count(UNSTABLE_PAGE.code) == 1

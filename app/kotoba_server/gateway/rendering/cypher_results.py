@@ -158,7 +158,8 @@ class StreamedResponse(Response):
             await self._time_slice.yield_now()
             self._authorize()
             part = await self._part.rest.next()
-            self._part = msgspec.structs.replace(part, notifications=self._part.notifications)
+            notifications = part.notifications_after(self._part.notifications)
+            self._part = msgspec.structs.replace(part, notifications=notifications)
 
 
 def _document(result: CypherResult, out: bytearray, bytes_max: int) -> Iterator[None]:
