@@ -11,11 +11,11 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array, Postings, Spend, compute
+from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, Postings, Spend, compute
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.table import Table
 
-__all__ = ["SORTED_ROW_BYTES", "in_scan_order", "merged", "positions"]
+__all__ = ["SORTED_ROW_BYTES", "by_partition", "in_scan_order", "merged", "positions"]
 
 SORTED_ROW_BYTES: Final = 32
 """The memory for a row while it is sorted."""
@@ -48,16 +48,29 @@ async def in_scan_order(
     return await compute(len(keys), sort)
 
 
+def by_partition(runs: list[Postings], wanted: Array) -> Iterator[list[Postings]]:
+    """Yield the slices of sorted runs for each partition in the mask ``wanted``."""
+    firsts = np.arange(len(wanted), dtype=np.uint64)
+    starts = positions(firsts, firsts, len(wanted))
+    cuts = [(run, [*run.keys.searchsorted(starts), None]) for run in runs]
+    for index in wanted.nonzero()[0]:
+        parts = ((run, slice(cut[index], cut[index + 1])) for run, cut in cuts)
+        yield [Postings(run.keys[part], run.items[part]) for run, part in parts]
+
+
 def merged(runs: list[Postings], sizes: Iterator[int]) -> Iterator[Array]:
     """Yield the items of sorted runs in the order of their keys, in batches of about ``sizes``."""
-    while runs := [run for run in runs if len(run.keys)]:
+    while len(runs := [run for run in runs if len(run.keys)]) > 1:
         size, total = next(sizes), sum(len(run.keys) for run in runs)
         ends = (run.keys[(size - 1) * len(run.keys) // total] for run in runs)
         bound = min(ends) if size < total else ~np.uint64(0)
         cuts = [(run, run.keys.searchsorted(bound, "right")) for run in runs]
         items = np.concatenate([run.items[:cut] for run, cut in cuts], dtype=np.int64)
-        if len(runs) > 1:
-            keys = np.concatenate([run.keys[:cut] for run, cut in cuts])
-            items = items.take(keys.argsort(kind="stable"))
+        keys = np.concatenate([run.keys[:cut] for run, cut in cuts])
         runs = [Postings(run.keys[cut:], run.items[cut:]) for run, cut in cuts]
-        yield items
+        yield items.take(keys.argsort(kind="stable"))
+    rest = runs[0].items if runs else EMPTY
+    while len(rest):
+        size = next(sizes)
+        yield rest[:size].astype(np.int64)
+        rest = rest[size:]

@@ -44,7 +44,7 @@ from cluster_core.columns.properties import (
     PropertyColumn,
 )
 from cluster_core.columns.read_log import ReadLog, ReadRecorder
-from cluster_core.columns.scan_order import SORTED_ROW_BYTES, in_scan_order, merged
+from cluster_core.columns.scan_order import SORTED_ROW_BYTES, by_partition, in_scan_order, merged
 from cluster_core.columns.shard import Gatherer, Traffic
 from cluster_core.columns.table import Table
 from cluster_core.columns.value_index import IndexPart, ValueIndex
@@ -267,7 +267,11 @@ class GraphView:
             yield numbers
 
     async def ordered_scan(
-        self, table: Table, labels: Sequence[str], sizes: Iterator[int]
+        self,
+        table: Table,
+        labels: Sequence[str],
+        sizes: Iterator[int],
+        partitions: Collection[Partition] | None,
     ) -> Iterator[Array]:
         """Like :meth:`scan`, in scan order. A batch may be empty."""
         wanted = self.kinds_with(table, labels)
@@ -283,11 +287,15 @@ class GraphView:
             self.scanned += len(numbers)
             return numbers if is_exact else self._of_kinds(table, numbers, wanted)
 
-        runs = [await sort(self._newcomers(table, wanted))]
+        newcomers = self._newcomers(table, wanted)
+        runs = [await sort(newcomers)] if len(newcomers) else []
         for span in list(table.base_ranges(wanted)):
             key = "scan order", table is self.vertices, span
             runs.append(await self.hold(key, partial(sort_base, *span)))
-        return map(visible, merged(runs, sizes))
+        if partitions is None:
+            return map(visible, merged(runs, sizes))
+        parts = by_partition(runs, self.generation.shard.mask(partitions))
+        return (visible(numbers) for part in parts for numbers in merged(part, sizes))
 
     def count(self, table: Table, labels: Sequence[str]) -> int:
         wanted = self.kinds_with(table, labels)

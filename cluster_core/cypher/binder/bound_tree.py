@@ -189,6 +189,8 @@ class Projection(Clause):
     """The slots that it sorts by after ``order``, for stable pages (``planner/paging.py``)."""
     segment: int | None = None
     """The slot that may number segments of the input, which ascend by the first of ``ties``."""
+    is_first_page: bool = False
+    """No ``SKIP`` asks for the order of ``ties``, so it is worth only a little work."""
     row_number: int | None = None
     """The slot in which it numbers its rows."""
 

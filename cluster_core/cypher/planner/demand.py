@@ -83,6 +83,7 @@ def _on_projected(projection: Projection, output: Demand) -> Demand:
                 return _reading(Demand(), [*keys, *(it for _, it in projection.aggregates)])
         return demand
     if output.slots is None or projection.skip is not None or projection.limit is not None:
+        keys += map(Slot, projection.ties)
         return _reading(Demand(distinct=True), keys) if projection.distinct else Demand()
     later = _reading(output, [*(it.expression for it in projection.order), projection.where])
     later = _reading(later, map(Slot, projection.ties))

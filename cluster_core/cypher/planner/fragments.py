@@ -79,7 +79,12 @@ def split_of(query: Query, info: StatementInfo) -> Split | None:
     if not isinstance(first, Match) or first.optional or first.graph.selector is not None:
         return None
     if not first.graph.declares.isdisjoint(info.segment_slots):
-        return None  # every piece would send all rows that the page skips
+        page = clauses[1]
+        if not isinstance(page, Projection) or page.limit is None:
+            return None
+        if not (page.is_first_page or page.distinct):
+            return None  # every piece would send all rows that the page skips
+        clauses = [first, replace(page, values=page.values or _passed(page.ties)), *clauses[2:]]
     if (end := _end_of_fragment(clauses)) is None:
         return None
     cut, prefix = clauses[end], clauses[:end]
@@ -185,6 +190,7 @@ class _Splitter:
         if projection.limit is None:
             partial.order, partial.ties, partial.skip = [], [], None
         partial.keeps_skipped = True
+        merge.segment = None
         if projection.where is not None and (projection.skip or projection.limit):
             partial.where, columns = None, sorted({*columns, *slots_of(projection.where)})
         else:

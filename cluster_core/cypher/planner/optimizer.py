@@ -90,6 +90,16 @@ class Move:
             return False
         return what.how == "cid" or (what.by_index is not None and what.by_index.unique)
 
+    @property
+    def has_one_key(self) -> bool:
+        """True for a point read that finds at most one element."""
+        if not isinstance(find := self.what, Find) or not self.is_point_read:
+            return False
+        if find.identified is not None:
+            return not find.identified.several
+        equal = {compared.property for compared in find.compared if compared.operator == "eq"}
+        return find.by_index is not None and equal.issuperset(find.by_index.properties)
+
 
 def best_order(
     pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool, anchor: int | None = None

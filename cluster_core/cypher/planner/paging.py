@@ -9,12 +9,15 @@ Clause                                  Its ties
 ======================================  ====================================================
 ``MATCH``                               Those before, and its variables that are referenced
 ``UNWIND``, ``LOAD CSV``, ``CALL``      Those before; and a row number, if ``MATCH`` follows
-``DISTINCT``, aggregation               The grouping keys
+``DISTINCT``, aggregation               The grouping keys; for a page of one scan, those before
 ``ORDER BY``, ``SKIP``, ``LIMIT``       None, since it sorts by those before
 ======================================  ====================================================
 
 The first tie is the *leader*, if there is one: an element of the first pattern, or the row number.
 Rows that arrive in the leader's order are sorted in segments (``runtime/operators/paging.py``).
+
+Programs omit ``SKIP 0``, so the last ``LIMIT`` of a read counts as a *first page*. It gets the same
+rewrite, except in its subqueries.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Graph, Match, Projection, Query
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.parser.expressions import HasLabels, Slot
+from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.values import Kind
 
 __all__ = ["is_one_element", "stabilize_pages"]
@@ -36,10 +39,11 @@ def stabilize_pages(query: Query, info: StatementInfo) -> None:
     for each in reversed(info.queries):  # outer ones first
         for clauses in each.branches if id(each) not in done else ():
             end = _end_of_paging(clauses)
-            if each is query and _is_first_page(clauses):
-                end = len(clauses)
+            if is_first_page := not end and each is query and not query.writes:
+                end = _end_of_first_page(clauses)
             if end:
-                clauses[:end] = _Rewriter(info, used, done).rewritten(clauses[:end])
+                rewriter = _Rewriter(info, used, done, is_first_page=is_first_page)
+                clauses[:end] = rewriter.rewritten(clauses[:end])
     info.prefix_clauses += len(first) - count
 
 
@@ -73,18 +77,21 @@ def _end_of_paging(clauses: list[Clause]) -> int:
     return end
 
 
-def _is_first_page(clauses: list[Clause]) -> bool:
-    """Return True for a final ``LIMIT`` that can have the order of pages without reading more."""
-    if not clauses or not isinstance(last := clauses[-1], Projection) or last.limit is None:
-        return False
-    if last.order or last.aggregates:
-        return all(
-            isinstance(it, Match) or (isinstance(it, Projection) and not _is_ordering(it))
-            for it in clauses[:-1]
-        )
+def _end_of_first_page(clauses: list[Clause]) -> int:
+    """Return the number of clauses up to the last ``LIMIT``."""
+    ends = (
+        end
+        for end, clause in enumerate(clauses, 1)
+        if isinstance(clause, Projection) and clause.limit is not None
+    )
+    return max(ends, default=0)
+
+
+def _is_one_scan(clauses: list[Clause]) -> bool:
+    """Return True if every plan lists the rows in scan order, or looks them up by key."""
     match clauses:
-        case [Match(graph, optional=False), Projection(distinct=False)] if is_one_element(graph):
-            return not any(graph.links or not isinstance(it, HasLabels) for it in graph.conditions)
+        case [Match(graph, optional=False)]:
+            return is_one_element(graph) and not (graph.links and graph.conditions)
     return False
 
 
@@ -109,7 +116,10 @@ def _leader_of(graph: Graph) -> int | None:
 class _Rewriter:
     """Rewrites the reading clauses of one branch. ``done`` collects the subqueries it includes."""
 
-    def __init__(self, info: StatementInfo, used: set[int], done: set[int]) -> None:
+    def __init__(
+        self, info: StatementInfo, used: set[int], done: set[int], *, is_first_page: bool = False
+    ) -> None:
+        self._is_first_page = is_first_page
         self._info = info
         self._used = used
         self._done = done
@@ -130,7 +140,7 @@ class _Rewriter:
             elif isinstance(clause, Projection):
                 self._projection(clause, is_unwound=bool(unwinds) and index < unwinds[-1])
             else:
-                if isinstance(clause, bound_tree.CallSubquery):
+                if isinstance(clause, bound_tree.CallSubquery) and not self._is_first_page:
                     self._subquery(clause.query)
                 self._is_sequence = self._has_order = True
             self._clauses.append(clause)
@@ -176,6 +186,9 @@ class _Rewriter:
     def _group(self, projection: Projection, *, is_unwound: bool) -> None:
         """Groups come in the order of their first rows, and ``collect`` keeps that of all rows."""
         keys = [slot for slot, _ in projection.values]
+        is_window = _is_ordering(projection) and not (projection.order or projection.aggregates)
+        if is_window and self._leader is not None and _is_one_scan(self._clauses):
+            return  # it sorts its input, and so need not see all keys
         collects = is_unwound and any(call.name == "collect" for _, call in projection.aggregates)
         if collects or (keys and self._has_order and not projection.order):
             self._insert_sort(Projection())
@@ -201,5 +214,6 @@ class _Rewriter:
             info.has_choices = True
             projection.segment = info.segment_slots[self._leader]
         projection.ties = list(dict.fromkeys(ties))
+        projection.is_first_page = self._is_first_page
         self._is_sequence |= bool(ties)
         self._ties, self._leader = [], None

@@ -122,7 +122,7 @@ class _GraphPlanner:
         assert moves or self.anchor is None
         if self.leader is not None:
             moves = self._order_for_page(moves)
-        wanted = None if self.demand.order else self.demand.first
+        wanted = None if self.demand.order or self.demand.reads_all else self.demand.first
         share = (
             1.0 if wanted is None or not moves else wanted * builder.rows / max(moves[-1].rows, 1)
         )
@@ -152,7 +152,8 @@ class _GraphPlanner:
     def _order_for_page(self, cheapest: list[Move]) -> list[Move]:
         """Prefer to start at the leader, so that the page need not wait for all matches."""
         builder, graph, moves = self.builder, self.pattern.graph, cheapest
-        if not (self._scans_leader(moves) or graph.hints or moves[0].is_point_read):
+        is_fixed = graph.hints or moves[0].is_point_read or self.anchor is not None
+        if not (is_fixed or self._scans_leader(moves)):
             estimates = builder.statement.estimates
             led = best_order(self.pattern, estimates, builder.rows, seeks=False, anchor=self.leader)
             cost, least = (sum(move.cost for move in order) for order in (led, cheapest))
@@ -160,12 +161,15 @@ class _GraphPlanner:
             is_bare = is_one_element(graph) and not graph.conditions
             if is_large or is_bare or cost <= _LEADER_COST_FACTOR * least:
                 moves = led
+        is_whole = self.demand.is_page and len(moves) == 1 and is_one_element(graph)
         if not self._scans_leader(moves):
-            self.leader, self.demand = None, replace(self.demand, first=None)
+            self.leader, start = None, cheapest[0]
+            self.supply = Supply(is_stable=is_whole and start.has_one_key)
+            if not (self.demand.is_first_page and start.is_point_read):
+                self.demand = replace(self.demand, reads_all=True)
             return cheapest
         self.fan_out = max(moves[-1].rows / max(moves[0].rows, 1), 1)
-        is_stable = self.demand.is_page and len(moves) == 1 and is_one_element(graph)
-        self.supply = Supply(is_stable=is_stable)
+        self.supply = Supply(is_stable=is_whole)
         return moves
 
     def _scans_leader(self, moves: list[Move]) -> bool:
@@ -176,7 +180,7 @@ class _GraphPlanner:
 
     def _segments(self, leader: int) -> None:
         slot = self.builder.statement.segment_slots[leader]
-        size = max(int(self._first / self.fan_out), 1)
+        size = int(2 * self._first / self.fan_out) + 1  # so that one segment usually suffices
         stage = partial(paging.Segments, slot, size, self.fan_out)
         self.builder.add("Segments", self.formatter.name(leader), stage)
 

@@ -111,6 +111,9 @@ class Demand:
     """Likewise, the paths and lists of which only the least length matters."""
     is_page: bool = False
     """The rows go straight to a ``SKIP`` or ``LIMIT`` that wants them in a stable order."""
+    is_first_page: bool = False
+    reads_all: bool = False
+    """A page stops after the ``first`` rows only if it must give up its order."""
 
     def of_set(self) -> Demand:
         """Return the part that also holds through other operators: duplicates do not matter."""

@@ -35,10 +35,11 @@ def demand_of(projection: Projection, graph: Graph, general: Demand) -> Demand:
     calls = [call for _, call in projection.aggregates]
     if any(map(is_volatile, keys)):
         return Demand()
-    reads_all = calls or projection.order or (projection.ties and projection.segment is None)
-    first = None if reads_all else _rows_wanted(projection)
+    first = None if calls or projection.order else _rows_wanted(projection)
+    if projection.ties and projection.segment is None and not projection.is_first_page:
+        general = replace(general, reads_all=True)
     if projection.segment is not None and (projection.skip or projection.limit):
-        general = replace(general, is_page=True)
+        general = replace(general, is_page=True, is_first_page=projection.is_first_page)
     if not calls and not projection.distinct:
         order = _first_order(projection)
         return replace(general, first=_rows_wanted(projection) if order else first, order=order)
@@ -94,6 +95,9 @@ def plan_projection(projection: Projection, builder: PlanBuilder, supply: Supply
         _group(projection, builder, supply)
         _project(projection.results, builder)
     else:
+        if projection.distinct and set(projection.ties).difference(dict(projection.values)):
+            _window(replace(projection, skip=None, limit=None), builder, supply)
+            supply = Supply(is_stable=True)
         _project(projection.values, builder)
         if projection.distinct:  # groups are distinct already
             slots = [slot for slot, _ in projection.values]
@@ -193,6 +197,7 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
             leader=ties[0],
             segment_slot=projection.segment,
             is_input_listed=bool(projection.aggregates),
+            is_first=projection.is_first_page,
         )
         names = ", ".join(map(formatter.name, projection.ties))
         builder.add("Page", " ".join([names, *words]), page)

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import weakref
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -41,6 +41,7 @@ from cluster_core.cypher.runtime.context import (
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Vector, integers
 from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import TooLarge
 
 Batches: TypeAlias = AsyncGenerator[Batch | Rows, None]
 T = TypeVar("T")
@@ -98,6 +99,8 @@ class Stage:
     outer: OuterRows | None = None
     satisfied: bool = False
     """The stage needs no more input."""
+    has_enough: bool = False
+    """The stage can do without more input, so an error of an earlier stage only ends that input."""
     kept_bytes: int = 0
     rows_max: int = BATCH
     """The longest batch that the stage accepts; at least ``BATCH``."""
@@ -114,6 +117,14 @@ class Stage:
 
     def finish(self) -> Batches:
         """Yield the output of a blocking stage, after its input has ended."""
+        raise NotImplementedError
+
+    def wants_surplus(self, source: Stage, work: int) -> bool:
+        """With ``has_enough``: count a step's ``work``, and return True if ``source`` may go on."""
+        raise NotImplementedError
+
+    def give_up(self) -> None:
+        """With ``has_enough``: note that the input ends early."""
         raise NotImplementedError
 
     def keep(self, size_bytes: int) -> None:
@@ -321,6 +332,7 @@ async def flow_batches(
     unfinished = [index for index in reversed(stages) if stages[index].is_blocking]
     stack = [(0, _fed(stages[0], given, len(given)), passing)]
     each_bytes, ended = row_bytes(seed), 0
+    surplus_end = work = 0  # the stages before this index only make surplus rows
     try:
         while stack or unfinished:
             if not stack:
@@ -331,9 +343,11 @@ async def flow_batches(
                 stack.append((index, stages[index].finish(), passing))
             index, batches, passing_before = stack[-1]
             output = await (
-                anext(batches, None)
-                if run.profile is None
-                else _profiled(batches, run, run.profile, pipeline[index])
+                _step(batches, run, pipeline[index])
+                if index >= surplus_end
+                else _surplus_step(
+                    batches, stages[index], pipeline[index], stages[surplus_end], work
+                )
             )
             rows = 0 if output is None else len(output)
             work, size = (
@@ -349,6 +363,7 @@ async def flow_batches(
             if output is None:
                 stack.pop()
                 run.passing_bytes = passing_before
+                surplus_end = index if stages[index].has_enough else surplus_end
                 if stages[index].satisfied:
                     await _close(stack)
                     run.passing_bytes = passing
@@ -365,6 +380,28 @@ async def flow_batches(
         await _close(stack)
         for stage in stages.values():
             stage.close()
+
+
+def _step(
+    batches: Batches, run: ExecutionContext, operator: Operator
+) -> Awaitable[Batch | Rows | None]:
+    if run.profile is None:
+        return anext(batches, None)
+    return _profiled(batches, run, run.profile, operator)
+
+
+async def _surplus_step(
+    batches: Batches, source: Stage, operator: Operator, consumer: Stage, work: int
+) -> Batch | Rows | None:
+    """Like :func:`_step`, for a ``consumer`` that has enough. It may end the input instead."""
+    if consumer.wants_surplus(source, work):
+        try:
+            return await _step(batches, source.run, operator)
+        except (CypherError, TooLarge):
+            consumer.give_up()
+    source.satisfied = True
+    await batches.aclose()
+    return None
 
 
 def _seed(pipeline: Pipeline, batch: Batch) -> Row:

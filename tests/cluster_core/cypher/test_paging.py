@@ -1,5 +1,6 @@
 """Tests that pages of SKIP and LIMIT agree on all servers, in all cache modes and plans."""
 
+import asyncio
 import math
 from contextlib import nullcontext
 from dataclasses import replace
@@ -7,13 +8,15 @@ from itertools import cycle
 
 import pytest
 
-from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig, StorageConfig
+from cluster_core.coordinator.derived import column_cache
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher import engine
 from cluster_core.cypher.notifications import UNSTABLE_PAGE
 from cluster_core.cypher.planner import patterns
 from cluster_core.cypher.runtime.operators import paging
-from tests.cluster_core.cypher.town import STORAGES, resample, rows_of
+from cluster_core.errors import TooLarge
+from tests.cluster_core.cypher.town import STORAGES, plan_of, resample, rows_of
 from tests.cluster_core.single_node import single_node
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.forced_sharding import forced_sharding
@@ -26,7 +29,10 @@ UNWIND range($first, $first + 7) AS i CREATE (n:N {i: i, k: i % 3, s: 's' + i % 
 WITH n MATCH (m:N) WHERE m.i IN [n.i - 1, n.i / 2] CREATE (n)-[:R {w: 100 * n.i + m.i}]->(m)
 """
 HOP = "MATCH (a:N)-[r:R]->(b) "
-FIRST_PAGE_NEEDS_NO_SKIP = [
+STATEMENTS = [
+    HOP + "RETURN a.i, b.i @",
+    "MATCH (n:N) WHERE n.s > 's0' RETURN n.i @",
+    "MATCH (n:N) RETURN DISTINCT n.s @",
     "MATCH (n:N) RETURN n.i @",
     "MATCH ()-[r:R]->() RETURN r.w @",
     "MATCH (n:N) RETURN n.i ORDER BY n.k DESC @",
@@ -34,10 +40,10 @@ FIRST_PAGE_NEEDS_NO_SKIP = [
     "MATCH (n:N) RETURN n.i ORDER BY n.s @",
     HOP + "RETURN b.s, count(*) @",
     HOP + "WITH b, count(*) AS c RETURN b.i ORDER BY c @",
-]
-STATEMENTS = [
-    HOP + "RETURN a.i, b.i @",
-    *FIRST_PAGE_NEEDS_NO_SKIP,
+    HOP + "WHERE r.w > 300 RETURN a.i, b.i @",
+    "MATCH (n:N) WHERE n.i IN range(20, 3, -1) RETURN DISTINCT n.s @",
+    "MATCH ()-[r:R]->(b) RETURN DISTINCT b.s @",
+    "MATCH (:N {i: 5})--(b) RETURN b.i @",
     "MATCH (n) WITH n @ RETURN n.i",
     "MATCH (n:N) WHERE n.k IN [2, 0] RETURN n.i @",
     "MATCH (n:N) WHERE n.k > 0 RETURN n.i @",
@@ -99,8 +105,8 @@ def test_pages_agree_whichever_server_cache_and_plan_reads_them(mode, statements
                     for skip in range(0, len(expected), size):
                         page = await rows(text, f"SKIP $skip LIMIT {size}", skip=skip)
                         assert page == expected[skip : skip + size], (text, cost_min, is_led)
-                    if text in FIRST_PAGE_NEEDS_NO_SKIP:
-                        assert await rows(text, "LIMIT 2") == expected[:2], text
+                    if "CALL" not in text and "COLLECT" not in text:
+                        assert await rows(text, f"LIMIT {size}") == expected[:size], text
 
         await settle(world)
         await rows("CREATE INDEX FOR (n:N) ON (n.k)")
@@ -115,6 +121,51 @@ def test_pages_agree_whichever_server_cache_and_plan_reads_them(mode, statements
 
     with mode(), eager_cache(patience_s=30):
         play(0, scenario, nodes=3, config=CONFIG)
+
+
+@pytest.mark.simulation
+@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("database", "cache_bytes", "mode"),
+    [("neo4j", 1, nullcontext), ("second", 1, nullcontext), ("second", 1 << 20, forced_sharding)],
+)
+def test_pages_agree_after_eviction_and_reopening(database, cache_bytes, mode, monkeypatch):
+    async def scenario(world):
+        async def rows(server, text, window="", **parameters):
+            text = text.replace("@", window)
+            return await server.ask(lambda it: rows_of(it.database(database), text, **parameters))
+
+        async def check():
+            for text in STATEMENTS[:6]:
+                with monkeypatch.context() as patch:
+                    patch.setattr(store, "CACHED_COST_MIN", math.inf)
+                    expected = await rows(first, text, "SKIP 0")
+                pages = zip(world.nodes, ["LIMIT 3", "SKIP 3 LIMIT 3", "SKIP 6"], strict=True)
+                found = [row for server, page in pages for row in await rows(server, text, page)]
+                assert found == expected, text
+
+        await settle(world)
+        first = world.nodes[0]
+        await first.ask(lambda it: it.create_database("second", 5))
+        for start in 0, 8:
+            await rows(first, ADD, first=start)
+            await check()
+        await asyncio.sleep(2 * column_cache.RARE_LOOK_S + 2)
+        await first.crash()
+        await settle(world)
+        await rows(first, ADD, first=16)
+        await check()
+        metrics = first.cluster.node.column_metrics
+        assert metrics.reopenings == 1
+        before = metrics.read_bytes
+        await check()
+        assert cache_bytes > 1 or first.cluster.node.column_metrics.read_bytes > before
+
+    monkeypatch.setattr(column_cache, "SAVE_S", 1.0)
+    config = replace(CONFIG, storage=StorageConfig(column_cache_bytes_max=cache_bytes))
+    with mode(), eager_cache(patience_s=30):
+        play(0, scenario, nodes=3, config=config)
 
 
 @pytest.fixture(params=STORAGES)
@@ -137,8 +188,18 @@ async def test_a_page_stops_early_and_holds_no_skipped_rows(ring):
     for match in "MATCH (a:N)", HOP, "MATCH (a:N)-->()-->()-->()":
         first = await ring.execute_cypher(f"{match} RETURN a.text SKIP 0 LIMIT 5")
         assert first.scanned < 1_000, match
+        plain = await ring.execute_cypher(f"{match} RETURN a.text LIMIT 5")
+        assert (plain.rows, plain.scanned < 1_000) == (first.rows, True), match
         deep = await ring.execute_cypher(f"{match} RETURN a.text SKIP 1990 LIMIT 5")
         assert (len(first.rows), len(deep.rows), deep.notifications) == (5, 5, ()), match
+    for text in (
+        "MATCH (:N {i: 0})-[*..60]->(b) RETURN b.i LIMIT 5",
+        "MATCH (:N {i: 0}) UNWIND range(1, 10000000000) AS i WITH i WHERE i < 6 RETURN i LIMIT 5",
+        "MATCH (:N {i: 0}) UNWIND range(5000, 0, -1) AS i WITH i WHERE 1 / i = 0 RETURN i LIMIT 5",
+        "MATCH (a:N) RETURN DISTINCT a.text SKIP 5 LIMIT 5",
+    ):
+        result = await ring.execute_cypher(text)
+        assert (len(result.rows), result.notifications) == (5, ()), text
 
 
 @pytest.mark.slow
@@ -148,9 +209,46 @@ async def test_a_page_of_too_many_matches_succeeds_with_a_warning(ring, monkeypa
     for text in (
         "MATCH (:N {i: 0})-[*..60]->(b) RETURN b.i SKIP 1 LIMIT 5",
         "MATCH (a:N {i: 0}) UNWIND range(1, 200000) AS i RETURN i SKIP 199995",
+        HOP + "RETURN DISTINCT left(b.text, 1500) + b.i SKIP 5 LIMIT 5",
     ):
         result = await ring.execute_cypher(text)
         assert (len(result.rows), list(result.notifications)) == (5, [UNSTABLE_PAGE]), text
+
+
+@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("limits", "key"),
+    [
+        (LimitConfig(query_scanned_max=6_000), "b.i % 7"),
+        (LimitConfig(query_scanned_max=6_000), "b"),
+        (LimitConfig(cypher_memory_bytes_max=2 << 20), "$text + b.i"),
+    ],
+)
+async def test_a_page_of_distinct_rows_stops_before_a_limit(limits, key):
+    async with single_node(replace(CONFIG, storage=STORAGES["store"], limits=limits)) as node:
+        for first in range(0, 4_000, 200):
+            pairs = "UNWIND range($first, $first + 199) AS i CREATE (:N)-[:R]->({i: i})"
+            await rows_of(node, pairs, first=first)
+        text, parameters = f"{HOP} RETURN DISTINCT {key}", {"text": "x" * 600}
+        with pytest.raises(TooLarge):
+            await node.execute_cypher(text, parameters)
+        result = await node.execute_cypher(f"{text} SKIP 2 LIMIT 3", parameters)
+        assert (len(result.rows), list(result.notifications)) == (3, [UNSTABLE_PAGE])
+
+
+async def test_lookups_subqueries_and_writes_keep_a_plain_limit():
+    async with single_node(CONFIG) as node:
+        await rows_of(node, "CREATE CONSTRAINT FOR (n:N) REQUIRE n.i IS UNIQUE")
+        await rows_of(node, ADD, first=0)
+        for text in (
+            "MATCH (n:N {i: 1}) RETURN n LIMIT 1",
+            "MATCH (n) WHERE elementId(n) = $id RETURN n LIMIT 1",
+            f"CALL {{ {HOP} RETURN b LIMIT 2 }} RETURN b LIMIT 1",
+            HOP + "WITH r LIMIT 2 DELETE r",
+        ):
+            names = {step.name for step in await plan_of(node, f"EXPLAIN {text}")}
+            assert names & {"Limit", "Page", "Segments"} == {"Limit"}, text
 
 
 async def test_defined_orders_stay_and_writes_get_the_same_pages():

@@ -117,6 +117,8 @@ async def answer_of(
                 rows += len(part)
                 run.take(kept=len(data))
                 await run.spend(len(part) + len(data) // _BYTES_PER_WORK)
+    if run.has_unstable_page:
+        return FragmentAnswer("declined")  # only the coordinator can warn the client
     return FragmentAnswer("rows", encoded, rows)
 
 

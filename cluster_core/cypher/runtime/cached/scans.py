@@ -244,7 +244,7 @@ class CachedScan(BatchStage):
         if search.of != "nodes":
             await view.hold_edges(search.labels or None)
         if self.is_ordered:
-            return await view.ordered_scan(table, search.labels, self.sizes)
+            return await view.ordered_scan(table, search.labels, self.sizes, self.partitions)
         return view.scan(table, search.labels, self.sizes, self.partitions)
 
     async def _from_index(

@@ -6,7 +6,8 @@ only counts those before the page, and stops the input after the page. Without s
 top-k sort.
 
 The client has not asked for this sort, so it must not make the statement fail. Near a limit of the
-statement, :class:`Page` ends the segment where it is, and the result gets a warning.
+statement, :class:`Page` passes on the rest of the segment unsorted, and the result gets a warning.
+A first page, which may be just a ``LIMIT``, gives up much sooner and without a warning.
 """
 
 from __future__ import annotations
@@ -17,25 +18,33 @@ from typing import Final
 
 import numpy as np
 
+from cluster_core.columns.arrays import Array
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, Rows, size_of
 from cluster_core.cypher.runtime.operators.identities import Tie
 from cluster_core.cypher.runtime.operators.rows import bounds_of
-from cluster_core.cypher.runtime.operators.sorting import Sort
-from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
-from cluster_core.cypher.runtime.vectors import Coded, Numbers, Scalar, Texts, Vector
+from cluster_core.cypher.runtime.operators.sorting import Block, Sort
+from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage
+from cluster_core.cypher.runtime.vectors import Coded, Numbers, Scalar, Texts, Vector, integers
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Element, Relationship
+from cluster_core.errors import TooLarge
 
 __all__ = ["Page", "RowNumbers", "Segments"]
 
 SURPLUS_WORK_MAX: Final = 5_000_000
 """The work on the matches of a segment that follow the page. They may be too many to list."""
+FIRST_SURPLUS_WORK_MAX: Final = 100_000
+_FIRST_SURPLUS_WORK_PER_ROW: Final = 2_000
+"""The same for a first page: in all, and for each row of its limit."""
+_STEP_WORK_FACTOR: Final = 4
+"""The executor counts the passing of rows, but not the work of reading them."""
 _OBJECT_ROW_WORK: Final = 20
 _VECTOR_ROW_WORK: Final = 0.2
+_FIRST_VECTOR_ROW_WORK: Final = 4
+"""Overstated, since a plain ``LIMIT`` on the cache would take very little."""
 _OBJECT_ROW_SIZE: Final = 8
 """A row of the store takes the memory of so many cached ones."""
-_SCAN_SHARE: Final = 0.9
 _FREE_MEMORY_SHARE: Final = 0.25
 _HELD_RECORD_BYTES_MAX: Final = 512
 _GROWTH: Final = 4
@@ -86,6 +95,13 @@ class Page(Sort):
     segment_slot: int | None
     is_input_listed: bool
     """The input is in memory already, as groups are."""
+    is_first: bool
+    work_max: int = 0
+    surplus_work: float = 0
+    scanned_max: int = 0
+    """The surplus may take half of the entries that the statement has left to scan."""
+    is_unsorted: bool = False
+    """The stage has given up on the current segment."""
     segment: int | None = None
     segment_rows: int = 0
     held_rows: int = 0
@@ -104,33 +120,81 @@ class Page(Sort):
         self.bounds = self.bounds or (0, 0)  # as in a plain window, no row means no check of them
         return super().finish()
 
+    def wants_surplus(self, source: Stage, work: int) -> bool:
+        self.satisfied |= isinstance(source, Segments) and source.slot == self.segment_slot
+        self.surplus_work += _STEP_WORK_FACTOR * work
+        run = self.run
+        scanned = run.store.scanned if run.view is None else 0
+        limit = run.limits.query_scanned_max  # each inner transaction renews it
+        self.scanned_max = self.scanned_max or scanned + (limit - scanned % limit) // 2
+        if not self.satisfied and (scanned > self.scanned_max or self.surplus_work > self.work_max):
+            self.give_up()
+        return not self.satisfied
+
+    def give_up(self) -> None:
+        self.is_unsorted, self.satisfied = True, self.has_enough
+        self.run.has_unstable_page |= not self.is_first
+
     async def _in_segments(self, batch: Batch) -> Batches:
-        self.bounds = self.bounds or await bounds_of(self, self.skip, self.limit)
+        if self.bounds is None:
+            self.bounds = await bounds_of(self, self.skip, self.limit)
+            self.work_max = _first_work_max(self.bounds[1]) if self.is_first else SURPLUS_WORK_MAX
         segment = None if self.segment_slot is None else batch.first(self.segment_slot)
-        if segment != self.segment or self._must_give_up(batch):
-            self.run.has_unstable_page |= segment == self.segment
-            self.segment = segment
+        if segment != self.segment:
             async with aclosing(self._end_segment()) as outputs:
                 async for output in outputs:
                     yield output
-        end = self.bounds[1]
-        self.satisfied = end == 0
-        if not self.satisfied:
-            await self._add(batch, end)
+            self.segment, self.is_unsorted, self.surplus_work = segment, False, 0
+        if (end := self.bounds[1]) != 0 and not self.is_unsorted:
+            is_costly = end is None and self.surplus_work > self.work_max
+            is_full = self.held_rows and self._lacks_memory()
+            if not (is_costly or is_full) and await self._add(batch, end):
+                self._count(batch, end)
+                return
+            self.give_up()
+        async with aclosing(self._end_segment()) as outputs:
+            async for output in outputs:
+                yield output
+        yield batch.slice(*self.bounds)
+        self._advance(len(batch))
 
-    async def _add(self, batch: Batch, end: int | None) -> None:
-        """Hold the rows that may be among the first ``end``."""
-        self.segment_rows += len(batch)
+    async def _add(self, batch: Batch, end: int | None) -> bool:
+        """Hold the rows that may be among the first ``end``. Return False if they do not fit."""
         keys = await self._keys_of(batch)
         if end is not None:
             batch, keys = self._contenders(batch, keys, end)
         if type(batch) is RowBatch:
             self._unload(batch.rows())
             await self.run.spend(2 * len(batch))
-        await self._hold(batch, keys)
+        before = self.kept_bytes
+        try:
+            await self._hold(batch, keys)
+        except TooLarge:
+            self.keep(before - self.kept_bytes)
+            return False
         self.held_rows += len(batch)
-        if end is None or self.held_rows <= (end if self._lacks_memory() else 2 * end + BATCH):
-            return
+        if end is not None and self.held_rows > (end if self._lacks_memory() else 2 * end + BATCH):
+            await self._trim(end)
+        return True
+
+    async def _order(self, blocks: list[Block]) -> Array:
+        (rows, keys), *others = blocks
+        are_ids = all(tie.is_element for tie in (self.leader, *self.ties))
+        if are_ids and not others and len(rows) <= BATCH:
+            keys = [*keys, *(tie.by_id(rows) for tie in self.ties)]
+            return np.lexsort([integers(key) for key in reversed(keys)])
+        before = self.kept_bytes
+        try:
+            return await super()._order(blocks)
+        except TooLarge:
+            if self.outer is not None:
+                raise
+        self.runs.clear()
+        self.keep(before - self.kept_bytes)
+        self.give_up()
+        return np.arange(self.held_rows)
+
+    async def _trim(self, end: int) -> None:
         self._end_block()
         best = [part async for part in self._rows_at((await self._order(self.blocks))[:end])]
         self._clear()
@@ -154,35 +218,48 @@ class Page(Sort):
         free = limit - run.governor.outer_bytes - run.kept_bytes - run.passing_bytes
         return free < self.kept_bytes + (0 if self.is_input_listed else _FREE_MEMORY_SHARE * limit)
 
-    def _must_give_up(self, batch: Batch) -> bool:
-        assert self.bounds is not None
-        run, end = self.run, self.bounds[1]
-        if self.held_rows and self._lacks_memory():
-            return True
-        if end is None or self.segment_rows < max(end, 1) or self.is_input_listed:
-            return False
-        if run.view is None and run.store.scanned > _SCAN_SHARE * run.limits.query_scanned_max:
-            return True
-        columns = (batch.column(tie.slot) for tie in self.ties)
-        is_typed = all(isinstance(column, Coded | Numbers | Scalar | Texts) for column in columns)
-        work = _VECTOR_ROW_WORK if is_typed else _OBJECT_ROW_WORK
-        return (self.segment_rows - end) * work > SURPLUS_WORK_MAX
+    def _count(self, batch: Batch, end: int | None) -> None:
+        """Count the rows of the segment, and the work on those that the page does not need."""
+        self.segment_rows += len(batch)
+        if self.is_input_listed or (end is None and not self.is_first):
+            return
+        self.has_enough = end is not None and self.segment_rows >= end
+        surplus = min(max(self.segment_rows - (end or 0), 0), len(batch))
+        is_typed = type(batch) is not RowBatch and all(
+            isinstance(batch.column(tie.slot), Coded | Numbers | Scalar | Texts)
+            for tie in self.ties
+        )
+        vector_work = _FIRST_VECTOR_ROW_WORK if self.is_first else _VECTOR_ROW_WORK
+        self.surplus_work += surplus * (vector_work if is_typed else _OBJECT_ROW_WORK)
 
     async def _end_segment(self) -> Batches:
         assert self.bounds is not None
-        (begin, end), count = self.bounds, self.segment_rows
-        if count > begin:
+        if self.segment_rows > self.bounds[0]:
             async with aclosing(self.finish()) as outputs:
                 async for output in outputs:
                     yield output
-        self.bounds = max(begin - count, 0), None if end is None else max(end - count, 0)
+        self._advance(self.segment_rows)
         self.segment_rows = 0
         self._clear()
+
+    def _advance(self, rows: int) -> None:
+        assert self.bounds is not None
+        begin, end = self.bounds
+        self.bounds = max(begin - rows, 0), None if end is None else max(end - rows, 0)
+        self.satisfied = self.bounds[1] == 0
 
     def _clear(self) -> None:
         self.blocks, self.recent = [], []
         self.recent_rows = self.recent_bytes = self.held_rows = 0
         self.release()
+
+
+def _first_work_max(limit: int | None) -> int:
+    """A long page may also read a few times its own rows, as its last segment does."""
+    if limit is None:
+        return FIRST_SURPLUS_WORK_MAX
+    base = min(_FIRST_SURPLUS_WORK_PER_ROW * limit, FIRST_SURPLUS_WORK_MAX)
+    return base + 2 * _GROWTH * _OBJECT_ROW_WORK * limit
 
 
 def _without_record(element: Element, store: Store) -> Element:

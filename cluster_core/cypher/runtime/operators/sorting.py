@@ -48,7 +48,7 @@ from cluster_core.cypher.runtime.vectors import (
 )
 from cluster_core.cypher.sizes import ITEM_BYTES
 
-__all__ = ["Sort"]
+__all__ = ["Block", "Sort"]
 
 _KEY_BYTES: Final = 32
 """For each row and key: the key, its sort array, and the indexes and buffers of the sort."""
@@ -62,16 +62,16 @@ _TOP_MAX: Final = 5_000
 """The largest limit for top-k selection. Above it, all rows are kept and sorted."""
 
 
-class _Block(NamedTuple):
+class Block(NamedTuple):
     rows: Batch
     keys: list[Vector]
 
 
-def _joined(blocks: list[_Block]) -> _Block:
+def _joined(blocks: list[Block]) -> Block:
     if len(blocks) == 1:
         return blocks[0]
     keys = [concatenated(parts) for parts in zip(*(it.keys for it in blocks), strict=True)]
-    return _Block(joined([it.rows for it in blocks]), keys)
+    return Block(joined([it.rows for it in blocks]), keys)
 
 
 @dataclass
@@ -92,8 +92,8 @@ class Sort(BatchStage, BlockingStage):
     ties: Sequence[Tie] = ()
     """Further ascending keys, which are read only if ``keys`` leave the order open."""
     bounds: tuple[int, int | None] | None = None
-    blocks: list[_Block] = field(default_factory=list)
-    recent: list[_Block] = field(default_factory=list)
+    blocks: list[Block] = field(default_factory=list)
+    recent: list[Block] = field(default_factory=list)
     """The batches that form the next block."""
     recent_rows: int = 0
     recent_bytes: int = 0
@@ -142,11 +142,11 @@ class Sort(BatchStage, BlockingStage):
                 worst = keys[0].take(order[count - 1 : count])
                 self.satisfied = self._precedes(worst.values()[0], latest.values()[0])
 
-    def _contenders(self, batch: Batch, keys: list[Vector], count: int) -> _Block:
+    def _contenders(self, batch: Batch, keys: list[Vector], count: int) -> Block:
         """Drop rows whose first key shows that they are not among the best ``count``."""
         if len(batch) <= 2 * count or (best := _best(keys[0], self._directions[0], count)) is None:
-            return _Block(batch, keys)
-        return _Block(batch.take(best), [key.take(best) for key in keys])
+            return Block(batch, keys)
+        return Block(batch.take(best), [key.take(best) for key in keys])
 
     def _precedes(self, worst: Any, latest: Any) -> bool:
         """Return True if no row whose first key is ``latest`` or after it can replace ``worst``."""
@@ -172,7 +172,7 @@ class Sort(BatchStage, BlockingStage):
         if self.recent_rows + len(batch) > VECTOR_ROWS or self.recent_bytes > _BLOCK_BYTES:
             self._end_block()
         self.recent_bytes += self.kept_bytes - before if type(batch) is ColumnBatch else 0
-        self.recent.append(_Block(batch, keys))
+        self.recent.append(Block(batch, keys))
         self.recent_rows += len(batch)
 
     def _end_block(self) -> None:
@@ -180,7 +180,7 @@ class Sort(BatchStage, BlockingStage):
             self.blocks.append(_joined(self.recent))
             self.recent, self.recent_rows, self.recent_bytes = [], 0, 0
 
-    async def _order(self, blocks: list[_Block]) -> Array:
+    async def _order(self, blocks: list[Block]) -> Array:
         """Return the indexes that sort the rows of ``blocks``."""
         count, keys = sum(len(it.rows) for it in blocks), list[tuple[Vector, bool]]()
         directions = [False] * (self.outer is not None) + self._directions
