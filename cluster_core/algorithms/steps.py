@@ -12,6 +12,8 @@ from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeAlias, TypeVar, cast
 
+from cluster_core.common.scheduler import give_way, lose_priority, scheduler
+
 __all__ = ["STEP_ITEMS", "Steps", "array_work", "run_steps"]
 
 T = TypeVar("T")
@@ -32,10 +34,15 @@ def array_work(items: int) -> int:
 
 
 async def run_steps(steps: Steps[T]) -> T:
-    loop = asyncio.get_running_loop()
-    while (end := await loop.run_in_executor(_THREAD, _run_slice, steps)) is None:
-        pass
-    return end[0]
+    """The thread competes for the interpreter lock, so its slices give way like any others."""
+    loop, steady_s = asyncio.get_running_loop(), scheduler().steady_s
+    while True:
+        began = steady_s()
+        if (end := await loop.run_in_executor(_THREAD, _run_slice, steps)) is not None:
+            return end[0]
+        lose_priority()
+        scheduler().earn(steady_s() - began)
+        await give_way()
 
 
 def _run_slice(steps: Steps[T]) -> tuple[T] | None:

@@ -43,6 +43,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import GroupId
 from cluster_core.common.versions import TWO_STEP_DROPS
 from cluster_core.errors import KotobaError
@@ -230,4 +231,4 @@ async def _each(
         for one in partitions:
             await running.acquire()
             tasks.create_task(attempt(one))
-            await asyncio.sleep(0)
+            await give_way()

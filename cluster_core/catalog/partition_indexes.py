@@ -25,6 +25,7 @@ from cluster_core.catalog.index_cache import IndexCache
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, NoLeader, Overloaded
 from cluster_core.graph.evaluation.parts import LockKind
@@ -257,7 +258,7 @@ class PartitionIndexes:
                 for wait in waits:
                     wait.cancel()
                     ignore_outcome(wait)
-            await asyncio.sleep(0)
+            await give_way()
             entities = entities[len(records) :] + locked
 
     async def validate(self, constraint: IndexDefinition) -> None:
@@ -284,7 +285,7 @@ class PartitionIndexes:
                 cursor.valid_upto = entity
             if not constraint.unique:
                 cursor.after = cursor.valid_upto
-            await asyncio.sleep(0)
+            await give_way()
         await self._log_valid(constraint)
 
     async def _log_valid(self, constraint: IndexDefinition) -> None:

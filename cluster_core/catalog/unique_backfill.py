@@ -21,6 +21,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import (
     Digest,
     EntityId,
@@ -142,7 +143,7 @@ class UniqueBackfill:
                     page = batch.read(partition.replica, page)
                 vertices += page
                 after, room = page[-1], room - len(page)
-                await asyncio.sleep(0)
+                await give_way()
             spans.append(_Span(partition, vertices, is_last=room > 0))
             if not room:
                 break

@@ -18,5 +18,4 @@ only within their generation, so they never leave a statement. Number 0 is null.
 - ``shard.py`` says which rows have their properties, and ``foreign.py`` gathers those of the rest.
 - ``view.py`` and ``traversal.py`` read a generation at one timestamp.
 - ``scan_order.py`` sorts entities as the store scans them.
-- ``resting.py`` paces the work that runs in the background.
 """

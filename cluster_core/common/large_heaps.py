@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import gc
 import weakref
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import ClassVar, Final
 
-__all__ = ["PostponedCollection", "free_gradually"]
+__all__ = ["PostponedCollection", "finish_later", "free_gradually"]
 
 TURNS: Final = 64
 POSTPONED_OBJECTS: Final = 20_000_000
@@ -26,6 +26,13 @@ def free_gradually(collections: Iterable[Iterable[object]], last: object = None)
     ``last``. The collections are not changed; their owner should drop them in this turn.
     """
     asyncio.get_running_loop().call_soon(_drop_some, list(map(list, collections)), TURNS, last)
+
+
+def finish_later(steps: Iterator[None]) -> None:
+    """Run one of ``steps`` in each turn of the event loop. Nobody waits for them."""
+    for _ in steps:
+        asyncio.get_running_loop().call_soon(finish_later, steps)
+        break
 
 
 def _drop_some(lists: list[list[object]], turns: int, last: object) -> None:

@@ -1,16 +1,16 @@
 """Cooperative time slicing: a long computation counts its work and yields to the event loop.
 
-Raft heartbeats share the event loop with everything else, so no loop over a large input may run
-to its end without yielding. Slices are measured in work and not by a clock, which keeps
-simulation runs deterministic.
+No loop over a large input may run to its end without giving way (``scheduler.py``). A slice should
+take about 2 ms. It is measured in work and not by a clock, which keeps simulations deterministic.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import islice
 from typing import TypeVar
+
+from cluster_core.common.scheduler import give_way
 
 __all__ = ["TimeSlice", "in_chunks", "in_slices"]
 
@@ -20,16 +20,13 @@ T = TypeVar("T")
 class TimeSlice:
     """Counts the work of one task, and yields to the event loop when it reaches ``work_max``.
 
-    The caller chooses the unit of work. Tasks that share a ``lock`` start their slices one after
-    another, in separate iterations of the event loop; without it, the slices of many tasks can add
-    up in one iteration.
+    The caller chooses the unit of work.
     """
 
-    __slots__ = ("_lock", "_work_max", "work")
+    __slots__ = ("_work_max", "work")
 
-    def __init__(self, work_max: int, lock: asyncio.Lock | None = None) -> None:
+    def __init__(self, work_max: int) -> None:
         self._work_max = work_max
-        self._lock = lock
         self.work = 0
         """Work done in the current slice. Code that cannot await adds to it directly."""
 
@@ -50,11 +47,7 @@ class TimeSlice:
     async def yield_now(self) -> None:
         """Let the event loop run, and start a new slice."""
         self.work = 0
-        if self._lock is None:
-            await asyncio.sleep(0)
-        else:
-            async with self._lock:
-                await asyncio.sleep(0)
+        await give_way()
 
 
 def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
@@ -81,6 +74,6 @@ class _Slices(AsyncIterator[list[T]]):
         if not (chunk := list(islice(self._items, self._size))):
             raise StopAsyncIteration
         if not self._is_first:
-            await asyncio.sleep(0)
+            await give_way()
         self._is_first = False
         return chunk

@@ -5,7 +5,6 @@ Both raise TooLarge when a budget runs out, because "no path" could then be wron
 
 from __future__ import annotations
 
-import asyncio
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace
@@ -15,6 +14,7 @@ from typing import Final, NamedTuple, cast
 
 import msgspec
 
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import InvalidRequest, TooLarge
@@ -406,7 +406,7 @@ class _Arcs:
             chunk.sort()
             runs.append(chunk)
             self.held += len(chunk)
-            await asyncio.sleep(0)
+            await give_way()
 
     def _collect(self, arcs: Mapping[EntityId, dict[EntityId, _Arc]], entries: Entries) -> None:
         columns = entries.entries

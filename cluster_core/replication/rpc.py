@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import msgspec
 
+from cluster_core.common import scheduler
 from cluster_core.common.deadlines import Alarm
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.supervision import spawn
@@ -60,6 +61,9 @@ response that is on its way precedes that error.
 """
 
 PROBE_EVERY_S: Final = 1.0
+
+SHORT_BYTES_MAX: Final = 8 << 10
+"""A larger request is long work from its start."""
 
 NO_ANSWER: Final = 0
 """The id of a one-way request."""
@@ -540,7 +544,10 @@ class PeerRpc(Rpc):
         if handler is None:
             self.on_unhandled(request.method)  # it may have been unregistered in this turn
             raise InternalError(f"{self.node_id} knows no request {request.method!r}")
-        return await handler(peer, request.body)
+        with scheduler.Request(queue=request.method.partition("@")[2]):
+            if len(request.body) > SHORT_BYTES_MAX:
+                scheduler.lose_priority()
+            return await handler(peer, request.body)
 
     def _fail(self, peer: NodeId, request_id: int, method: str, error: Exception) -> None:
         if isinstance(error, UNREADABLE):

@@ -539,7 +539,8 @@ class Database:
             task.add_done_callback(self._ending.discard)
         for name, run in work.items():
             if name not in self._tasks:
-                self._tasks[name] = self._server.supervisor.start(name, run)
+                with owned_by(Owner(Tenant(self.name))):
+                    self._tasks[name] = self._server.supervisor.start(name, run)
 
     def on_peer_down(self, peer: NodeId) -> None:
         self.reads.on_peer_down(peer)

@@ -42,6 +42,7 @@ from cluster_core.common.ports import (
     Volume,
 )
 from cluster_core.common.principals import UNRESTRICTED, Principal
+from cluster_core.common.scheduler import scheduler
 from cluster_core.common.supervision import Supervisor, spawn
 from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp, name_of
 from cluster_core.common.wire import UNREADABLE
@@ -190,6 +191,7 @@ class Lifecycle:
         """See :meth:`~cluster_core.cluster.KotobaCluster.start`."""
         assert not self.address, "a cluster object is started once"
         self.address = self._advertise or address
+        scheduler().steady_s = self._wall.steady_s
         if self._folder is not None:
             migrate(Path(self._folder))
         damage = None

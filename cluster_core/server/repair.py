@@ -31,6 +31,7 @@ from cluster_core.catalog.placements import Placements
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Transport, Volume
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.status import DamageStatus
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName, partition_of_group
 from cluster_core.coordinator.read.read_points import Reads
@@ -307,7 +308,7 @@ class Replacements:
             for group in groups:
                 checks.append(tasks.create_task(self._has_quorum(group, within(_QUORUM_CHECK_S))))
                 if not len(checks) % _CHECKS_PER_TURN:
-                    await asyncio.sleep(0)
+                    await give_way()
         confirmed = [check.result() for check in checks]
         if missing := confirmed.count(False):
             raise Refused(f"{missing} of its partitions have no quorum without it")

@@ -16,6 +16,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock, wall_of
 from cluster_core.common.ports import Random
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.errors import Conflict, RequestError
 from cluster_core.graph.evaluation.decompose_transaction import (
@@ -188,7 +189,7 @@ class AtomicExecutor:
                 parts += more
                 if len(parts) - paused_at >= PARTS_PER_TURN:
                     paused_at = len(parts)
-                    await asyncio.sleep(0)
+                    await give_way()
         except RequestError as error:
             return partial(_raise, error)  # deferred: a stored response takes precedence
         return partial(combine_parts, parts)

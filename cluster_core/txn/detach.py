@@ -35,6 +35,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import (
     ID_BYTES,
     EntityId,
@@ -147,7 +148,7 @@ class EdgeDeletion:
                 count += len(page)
                 if count > bound:
                     raise too_many_edges("detach_edges_max", bound)
-                await asyncio.sleep(0)
+                await give_way()
 
     async def delete_edges(
         self, home: GroupId, transaction: bytes, vertices: bytes, commit: Timestamp
@@ -253,7 +254,7 @@ class EdgeDeletion:
                         return page
             if looked < LOOK_ENTRIES:
                 return page
-            await asyncio.sleep(0)
+            await give_way()
 
     def _halves(
         self, home: GroupId, vertex: EntityId, page: list[bytes], *, outward: bool

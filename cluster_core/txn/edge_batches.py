@@ -28,6 +28,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import part_way, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import (
     EntityId,
     group_of,
@@ -191,7 +192,7 @@ class Bundles:
             if not isinstance(item.operation, CreateEdge):
                 continue
             if position % EDGES_PER_TURN == 0 or size >= BYTES_MAX:
-                await asyncio.sleep(0)
+                await give_way()
             if not bundles or len(bundles[-1]) == EDGES_MAX or size >= BYTES_MAX:
                 bundles.append([])
                 size = 0

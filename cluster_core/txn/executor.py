@@ -16,6 +16,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import (
     Conflict,
@@ -214,11 +215,11 @@ class Executor:
                 continue
             group, vertex = group_of(item.partition), item.operation.digest
             for prefix in (keys.out_prefix(group, vertex), keys.in_prefix(group, vertex)):
-                while not self._pass_some(group, prefix):  # noqa: ASYNC110 (it is work, in turns)
-                    await asyncio.sleep(0)
+                while not self._pass_some(group, prefix):
+                    await give_way()
             looked_at += 1
             if looked_at % PASS_VERTICES == 0:
-                await asyncio.sleep(0)
+                await give_way()
 
     def _pass_some(self, group: GroupId, prefix: bytes) -> bool:
         """Skip some tombstones. Return True if none remain or this server is not the leader."""
@@ -237,7 +238,7 @@ class Executor:
         for group, members in by_group.items():
             for portion, work in self._portions(group, members):
                 if unpaused and unpaused + work > JOBS_PER_TURN:
-                    await asyncio.sleep(0)
+                    await give_way()
                     unpaused = 0
                 begun_here = self._begin_group(group, portion, deadline, durable_here)
                 waits.append(asyncio.ensure_future(begun_here))
@@ -459,7 +460,7 @@ class Executor:
                 await run
             else:
                 runs.append(asyncio.ensure_future(run))
-                await asyncio.sleep(0)
+                await give_way()
         await asyncio.gather(*runs)
         for job in jobs:
             transaction, job.transaction = job.transaction, None

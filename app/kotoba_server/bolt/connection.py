@@ -18,6 +18,7 @@ from collections import deque
 from contextlib import suppress
 from typing import Any, Final
 
+from cluster_core.common import scheduler
 from cluster_core.common.supervision import spawn
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
@@ -305,7 +306,8 @@ class BoltConnection(asyncio.Protocol):
         self._waiting_bytes -= len(message)
         if self._is_backlogged:  # a RESET or a disconnect behind a large message must be seen
             self._queue_messages(handler)
-        await handler.answer(message)
+        with scheduler.Request():
+            await handler.answer(message)
         self._is_answering = False
         if handler.session.is_authenticated:
             self._since = self._loop.time()

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.cancellation import CancelScope
 from cluster_core.common.memory import preempted
-from cluster_core.common.tenants import Owner, Tenant
+from cluster_core.common.tenants import OWNER, Owner, Tenant
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError, Terminated
 from kotoba_server.bolt import messages
@@ -533,6 +533,7 @@ class BoltHandler:
         if options.db and name != DATABASE:
             await has_graph(self._database, principal, name, is_required=True)
         self._claim.owner = Owner(Tenant(name, principal.name))
+        OWNER.set(self._claim.owner)
         _refuse_impersonation(options)
         self._isolation = isolation_of(options, self._database.config.bolt_read_consistency)
         self._filter = self._default_filter.overridden(options)

@@ -6,7 +6,6 @@ parameters and headers. The fast path and the FastAPI endpoint of a route call t
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import ExitStack, closing
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -17,6 +16,7 @@ from starlette.types import Receive, Scope
 from cluster_core.common.activity import database_of_transaction
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import ReadOnly
@@ -177,7 +177,7 @@ class DataHandlers:
             principal=self._access.principal(scope, idempotency_key),
             timeout_ms=timeout_ms,
         )
-        await asyncio.sleep(0)
+        await give_way()
         return await batch_response(batch.results(tried), session, time_slice)
 
     async def _read_batch(self, body: bytes, time_slice: TimeSlice, *, is_ndjson: bool) -> Batch:

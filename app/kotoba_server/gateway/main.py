@@ -23,6 +23,7 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Match, Mount
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from cluster_core.common import scheduler
 from cluster_core.common.release import VERSION
 from cluster_core.common.tenants import OWNER, Owner, Tenant
 from cluster_core.common.time_slice import TimeSlice
@@ -357,10 +358,11 @@ class Gateway:
         OWNER.set(Owner(Tenant(database_of(scope), identity_of(scope).name)))
         self._in_flight += 1
         try:
-            if "request_id" in scope:
-                await with_id(serve, scope, receive, send)
-            else:
-                await serve(scope, receive, send)
+            with scheduler.Request():
+                if "request_id" in scope:
+                    await with_id(serve, scope, receive, send)
+                else:
+                    await serve(scope, receive, send)
         finally:
             self._in_flight -= 1
             self.access.leave(scope)

@@ -36,6 +36,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock, format_timestamp
 from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
@@ -352,7 +353,7 @@ class Feed:
                 )
             subscription.catch_up(piece)
             wanted = wanted[len(piece) :]
-        await asyncio.sleep(0)
+        await give_way()
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -398,7 +399,7 @@ class Feed:
         changes: list[Change] = []
         while some := [self._change(*one) for one in islice(complete, SLICE_CHANGES)]:
             changes += some
-            await asyncio.sleep(0)
+            await give_way()
         return changes, reached
 
     def _change(

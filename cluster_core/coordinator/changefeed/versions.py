@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.errors import NoLeader
@@ -106,7 +107,7 @@ class Versions:
                     return records
                 records.append(self._record(*name))
                 size += len(records[-1])
-            await asyncio.sleep(0)
+            await give_way()
         return records
 
     def _record(self, group: GroupId, timestamp: Timestamp, entity: EntityId) -> bytes:

@@ -36,7 +36,6 @@ from cluster_core.columns.builder import Builder
 from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
 from cluster_core.columns.generation import Generation, Version, WantedGather, WantedIndex
 from cluster_core.columns.pool import CachePool
-from cluster_core.columns.resting import rest, resting
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.shard import Shard
 from cluster_core.columns.table import TAIL_ROW_BYTES
@@ -45,8 +44,9 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.supervision import spawn
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import NodeId, Partition, Timestamp
 from cluster_core.coordinator.derived.gathers import GatherClient, GatherServer
 from cluster_core.coordinator.derived.sharding import Sharding
@@ -96,6 +96,7 @@ RESHARD_S: Final = 5.0
 """A generation is rebuilt for other partitions once these have not changed for this long."""
 GATHER_PATIENCE_S: Final = 0.2
 """A peer's gather waits this long for the cache, and is then answered from the store."""
+_SLICE_US: Final = 1_000
 _CHANGES_PER_TURN: Final = 200
 _TYPES_PER_TURN: Final = 2_000
 
@@ -391,7 +392,7 @@ class ColumnCache:
     async def _advance(self, current: _Current, point: ReadPoint) -> None:
         """Append the versions up to ``point``. Raises _Superseded or a KotobaError."""
         generation, states = current.generation, dict(current.cursor.states)
-        view = GraphView(generation, generation.watermark, (), resting(), None)
+        view = GraphView(generation, generation.watermark, (), TimeSlice(_SLICE_US).spend, None)
         with closing(view):
             vertices, edges = await self._changes(current, point, states)
             if vertices or edges:
@@ -673,13 +674,14 @@ class ColumnCache:
     async def _builder(self, timestamp: Timestamp, held: frozenset[Partition] | None) -> Builder:
         file, scratch = await self._files.create(timestamp, self._budget)
         shard = Shard(self._router.partitions, held)
-        return Builder(timestamp, file, scratch, self._budget.resize_build, resting(), shard)
+        return Builder(
+            timestamp, file, scratch, self._budget.resize_build, TimeSlice(_SLICE_US).spend, shard
+        )
 
     async def _built(self, point: ReadPoint) -> _Current:
         """Read the store. A whole build that outgrows the budget may start again sharded."""
         cursor, owner = ChangeCursor(self._router, self._epoch), self._files.owner()
         builder = await self._builder(point.timestamp, held := self.sharding.held())
-        began = asyncio.get_running_loop().time()
         for server, partitions in self._source.by_server(sorted(point.applied), point).items():
             async with aclosing(
                 self._source.pages(server, partitions, point, None, cursor.states, held)
@@ -692,21 +694,22 @@ class ColumnCache:
                             del builder
                             return await self._built(point)
                     if len(page.finished) < len(partitions):
-                        began = await rest(began)
+                        await give_way()
+                        elapsed_s = asyncio.get_running_loop().time() - self._build_began
                         share = (len(cursor.states) + 1) / len(point.applied)
-                        self._build_ends = self._build_began + (began - self._build_began) / share
+                        self._build_ends = self._build_began + elapsed_s / share
         return _Current(await builder.finish(), cursor, point, owner)
 
     async def _compacted(self, current: _Current) -> _Current:
         old, cursor, point = current.generation, copy(current.cursor), current.point
-        with closing(GraphView(old, old.watermark, (), resting(), None)) as view:
+        with closing(GraphView(old, old.watermark, (), TimeSlice(_SLICE_US).spend, None)) as view:
             builder = await self._builder(view.timestamp, old.held)
             await compaction.merge(view, builder)
         new = await builder.finish()
         del builder
         self._budget.resize_build(1)  # it can still be ended for its memory
         self._budget.others.add(new)
-        view_of = partial(GraphView, new, new.floor, spend=resting(), log=None)
+        view_of = partial(GraphView, new, new.floor, spend=TimeSlice(_SLICE_US).spend, log=None)
         with suppress(NoRoom):
             await compaction.carry_over(old, new, view_of, lambda: self._current is current)
         return _Current(new, cursor, point, current.owner)
@@ -721,7 +724,9 @@ class ColumnCache:
                     continue
                 names = wanted.also_decoded
                 with closing(
-                    GraphView(generation, generation.watermark, names, resting(), None)
+                    GraphView(
+                        generation, generation.watermark, names, TimeSlice(_SLICE_US).spend, None
+                    )
                 ) as view:
                     if isinstance(wanted, WantedIndex):
                         await view.index(wanted.labels, wanted.key, generation.held)
@@ -732,7 +737,9 @@ class ColumnCache:
     async def _gather_kind(self, wanted: WantedGather) -> None:
         assert self._current is not None
         generation, point = self._current.generation, self._current.point
-        view = GraphView(generation, point.timestamp, (), resting(), None, self.gatherer(point))
+        view = GraphView(
+            generation, point.timestamp, (), TimeSlice(_SLICE_US).spend, None, self.gatherer(point)
+        )
         with closing(view), suppress(KotobaError):  # statements gather what is still missing
             await view.gather_kind(*wanted)
 

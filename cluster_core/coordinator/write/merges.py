@@ -19,6 +19,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Random
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN, Found
 from cluster_core.coordinator.write.delivery import Delivery, Outcome
@@ -158,7 +159,7 @@ class Merges:
         finder = self.finder()
         for number, one in enumerate(tries, 1):
             if number % KEYS_PER_TURN == 0:
-                await asyncio.sleep(0)
+                await give_way()
             try:
                 one.keys = await _keys_of(one.asked, finder, deadline)
             except KotobaError as error:
@@ -177,7 +178,7 @@ class Merges:
         hindered: list[_MergeState] = []
         for number, one in enumerate(tries, 1):
             if number % CREATIONS_PER_TURN == 0:
-                await asyncio.sleep(0)
+                await give_way()
             try:
                 sent.append((one, self._item(one, owners)))
             except CutOff as error:

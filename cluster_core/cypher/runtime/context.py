@@ -18,6 +18,7 @@ from cluster_core.columns.shard import Traffic
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import Reservation
+from cluster_core.common.scheduler import Scheduler, give_way, scheduler
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext
@@ -118,7 +119,6 @@ class ExecutionContext:
         """The column cache at the statement's snapshot, if the plan reads it."""
         self.parameters = parameters
         self.function_context = function_context
-        self.scheduler = governor.scheduler
         self.limits = limits
         self.work = 0
         """The work done since the last yield."""
@@ -140,6 +140,10 @@ class ExecutionContext:
         """The last pattern used by each ``=~``."""
         self.prepare: Callable[[str, LimitConfig, str], Awaitable[Program]] | None = None
         """Prepares the dynamic Cypher of a procedure."""
+
+    @cached_property
+    def scheduler(self) -> Scheduler:
+        return scheduler()
 
     def fork(self, store: Store) -> ExecutionContext:
         """Return a context for an inner transaction on ``store``. The caller must close it."""
@@ -181,7 +185,7 @@ class ExecutionContext:
     async def pause(self) -> None:
         self.work = 0
         self.scheduler.count(PAUSE_AFTER)
-        await self.scheduler.next()
+        await give_way()
 
     async def spend(self, work: int) -> None:
         self.work += work

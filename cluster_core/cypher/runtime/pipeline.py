@@ -24,6 +24,7 @@ from typing import ClassVar, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 import numpy as np
 
 from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.common.large_heaps import finish_later
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
@@ -146,7 +147,7 @@ class Stage:
         """End the stage. A large state is freed over several iterations of the event loop."""
         self.run.kept_bytes -= self.kept_bytes
         if self.kept_bytes > FREED_AT_ONCE_BYTES:
-            self.run.scheduler.finish_later(self.freeing())
+            finish_later(self.freeing())
 
     def freeing(self) -> Iterator[None]:
         """Free the stage's Python objects in short steps."""

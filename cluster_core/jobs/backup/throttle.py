@@ -9,6 +9,8 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
+from cluster_core.common.scheduler import give_way, lose_priority
+
 __all__ = ["SHARE_MIN", "Share", "Throttle"]
 
 TURN_S: Final = 0.002
@@ -37,7 +39,10 @@ class Throttle:
         """
         async with self._lock:
             rested = self._steady_s()
-            await asyncio.sleep(self._owed_s if self._owed_s >= TURN_S else 0)
+            lose_priority()
+            if self._owed_s >= TURN_S:
+                await asyncio.sleep(self._owed_s)
+            await give_way()
             began = self._steady_s()
             self._owed_s = max(0.0, self._owed_s - (began - rested))
             try:

@@ -7,7 +7,6 @@ unique keys) are built after all segments have arrived (``verifier.py``).
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from itertools import chain
 from typing import Final
@@ -18,6 +17,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
@@ -197,7 +197,7 @@ class SegmentLoader:
         """Encode rows. ``are_ours`` means that a cluster, of any release, wrote them."""
         packing = BatchEncoder(self._ingest.partitions, self._limits)
         for some in firsts.parts(USUAL_BYTES_PER_TURN):
-            await asyncio.sleep(0)
+            await give_way()
             others += map(some.row, packing.add(some))
         pairs: list[Pair] = []
         async for row in in_turns(others):

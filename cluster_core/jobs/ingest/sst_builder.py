@@ -16,6 +16,7 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch
@@ -128,7 +129,7 @@ class SstBuilder:
                 draft.add(pairs)
                 if merge.taken_bytes >= began + TABLE_BYTES:
                     break
-                await asyncio.sleep(0)
+                await give_way()
             return draft.finish() if merge.taken_bytes > began else b"", is_last
 
 

@@ -10,13 +10,13 @@ the vertices scanned so far, and looks each up instead.
 
 from __future__ import annotations
 
-import asyncio
 from array import array
 from typing import Final
 
 import msgspec
 
 from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
 from cluster_core.graph.indexes.constraints import Constraints, violations_of
 from cluster_core.graph.indexes.definitions import IndexState
@@ -159,7 +159,7 @@ class IngestVerifier:
             pieces += pieces_of(pairs, step.turn, lingers=False)
             begin = keys.split_version(names[-1])[0] + keys.ALL_VERSIONS  # the newest was read
             size = min(most, 8 * size, size * TURN_PAIRS // max(1, sum(map(len, pairs))) + 1)
-            await asyncio.sleep(0)
+            await give_way()
         return tally, pieces, begin[len(prefix) :]
 
     def _count_some(

@@ -6,12 +6,12 @@ with few yields: on a busy server each yield costs a whole loop iteration and ad
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.errors import Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.segments import SegmentBuilder, encode_page
@@ -105,7 +105,7 @@ class Changes:
                 return position
             self._looked += 1
             if not self._looked % LOOKED_PER_TURN:
-                await asyncio.sleep(0)
+                await give_way()
                 _require_kept(replica, span)
         return None
 

@@ -21,6 +21,7 @@ from typing import Final
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeName, name_of, title_of
 from cluster_core.common.wire import UNREADABLE
@@ -248,6 +249,7 @@ class Receiver:
         now = asyncio.get_running_loop().time()
         self._free_at = max(now, self._free_at) + size / self._config.snapshot_bytes_per_s
         await asyncio.sleep(self._free_at - now)
+        await give_way()
 
     def _require_room(self, chunks: int) -> None:
         wanted = chunks * self._config.snapshot_chunk_bytes

@@ -12,7 +12,6 @@ marker with everything needed to finish.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from hashlib import sha256
 from typing import Final
@@ -20,6 +19,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed
 from cluster_core.raft.messages import SnapshotOffer
@@ -111,7 +111,7 @@ class Staging:
             if not is_intact(pairs, checksum):
                 return False
             of_all.update(checksum)
-            await asyncio.sleep(0)
+            await give_way()
         return self.next == chunks and of_all.digest() == digest
 
     async def replace(self, log: LogStore, *, keeps_log: bool = False) -> None:

@@ -310,9 +310,7 @@ async def test_a_large_graph_yields_the_event_loop() -> None:
     database = FakeDatabase()
     database.rows = [GraphRow(nodes=[vertex("alice")] * 2_500, edges=[KNOWS] * 2_500)]
     result = await database.execute_query(FindNodes())
-    await while_others_run(
-        query_response(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())), turns_min=20
-    )
+    await while_others_run(query_response(result, TimeSlice(OPERATIONS_PER_SLICE)), turns_min=20)
 
 
 @pytest.mark.parametrize("rows", [[vertex("alice")] * 5_000, [vertex("a", a="x" * 300_000)] * 20])
@@ -320,9 +318,7 @@ async def test_many_or_large_rows_yield_the_event_loop(rows: list[Vertex]) -> No
     database = FakeDatabase()
     database.rows = list(rows)
     result = await database.execute_query(FindNodes())
-    answer = await while_others_run(
-        query_response(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock()))
-    )
+    answer = await while_others_run(query_response(result, TimeSlice(OPERATIONS_PER_SLICE)))
     document = json.loads(answer.body)
     assert len(document["rows"]) == len(rows)
     assert document["rows"][-1]["cid"] == cid_text(rows[-1].digest)

@@ -30,21 +30,6 @@ async def test_work_can_be_counted_without_awaiting() -> None:
     assert time_slice.work == 0
 
 
-async def test_tasks_that_share_a_lock_resume_in_separate_iterations() -> None:
-    lock, resumed = asyncio.Lock(), []
-
-    async def work(number: int) -> None:
-        await TimeSlice(1, lock).spend(1)
-        resumed.append(number)
-
-    tasks = asyncio.gather(*map(work, range(3)))
-    while not tasks.done():
-        before = len(resumed)
-        await asyncio.sleep(0)
-        assert len(resumed) <= before + 1
-    assert resumed == [0, 1, 2]
-
-
 async def test_slices_yield_between_chunks_but_not_before_the_first_or_after_the_last() -> None:
     steps = []
     loop = asyncio.get_running_loop()

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.cypher.governor import TURN_WORK, FairScheduler
+from cluster_core.common.scheduler import TURN_WORK
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.errors import Overloaded
 from tests.cluster_core.single_node import single_node
@@ -36,19 +36,6 @@ async def test_heavy_steps_of_concurrent_statements_do_not_add_up_to_a_stall(
             await asyncio.sleep(0)
     assert [result.rows for result in asking.result()] == [[[True]]] * 6
     assert max(of_turns) < 2 * of_one
-
-
-async def test_the_longest_waiting_statement_runs_first() -> None:
-    scheduler, order = FairScheduler(), []
-
-    async def work(name: str) -> None:
-        for _ in range(2):
-            await scheduler.next()
-            order.append(name)
-            scheduler.count(TURN_WORK + 1)
-
-    await asyncio.gather(*map(work, "abc"))
-    assert order == [*"abcabc"]
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context, ContextVar, copy_context
 from typing import Any, Final, NoReturn, TypeVar
 
+from cluster_core.common.scheduler import SCHEDULER, Scheduler
 from cluster_core.cypher.runtime.vectors import arrow
 
 __all__ = ["Deadlock", "Process", "ProcessDied", "SimLoop", "run_at_once"]
@@ -63,6 +64,10 @@ class SimLoop(asyncio.BaseEventLoop):
 
     def time(self) -> float:
         return self._now
+
+    def work(self, seconds: float) -> None:
+        """Let the running callback take time."""
+        self._now += seconds
 
     def create_future(self) -> asyncio.Future[Any]:
         future: _Future[Any] = _Future(loop=self)
@@ -147,6 +152,7 @@ class Process:
         self._callers: dict[asyncio.Future[Any], None] = {}
         self.context = copy_context()
         self.context.run(_OWNER.set, self)
+        self.context.run(SCHEDULER.set, Scheduler())
 
     def __repr__(self) -> str:
         return f"<process {self.name} {'alive' if self.alive else 'dead'}>"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Final, TypeVar
 
@@ -11,6 +10,7 @@ from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import Ceiling, MemoryBudget
+from cluster_core.common.scheduler import give_way, lose_priority
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
@@ -47,8 +47,6 @@ PARSED_AT_ONCE_BYTES_MAX: Final = 64 << 10
 """Parsing a body of this size takes at most 20 ms."""
 OPERATIONS_PER_SLICE: Final = 500
 """Parsing this many short operations takes 5 ms."""
-PAUSE_S: Final = 0.01
-"""Long enough for several iterations of the event loop, which one response needs."""
 BODY_COPIES: Final = 8
 """A body other than Cypher takes about so many times its size: as sent, decoded and written."""
 _RESERVATION: Final = "body_memory"
@@ -60,15 +58,13 @@ class Bodies:
     def __init__(self, access: Access, limits: LimitConfig, memory: MemoryBudget) -> None:
         self._access = access
         self._limits = limits
-        self._lock = asyncio.Lock()
         self._memory = memory
         ceiling = Ceiling("cypher_parameter_bytes_max", limits.cypher_parameter_bytes_max)
         self.parameter_memory: Final = ParameterMemory(memory, ceiling)
 
     def time_slice(self) -> TimeSlice:
-        """Return a time slice for one request. All of them share a lock: if many requests ran a
-        slice in the same iteration of the event loop, they would block it for seconds."""
-        return TimeSlice(OPERATIONS_PER_SLICE, self._lock)
+        """Return a time slice for one request."""
+        return TimeSlice(OPERATIONS_PER_SLICE)
 
     async def read(
         self,
@@ -137,12 +133,12 @@ class Bodies:
         return request
 
     async def turn(self, body: bytes) -> None:
-        """Wait until ``body`` may be parsed. Large bodies take turns, with a pause before each;
+        """Wait until ``body`` may be parsed. Large bodies are long work from the start:
         parsed back to back, they would delay heartbeats enough to cause elections.
         """
         if len(body) > PARSED_AT_ONCE_BYTES_MAX:
-            async with self._lock:
-                await asyncio.sleep(PAUSE_S)
+            lose_priority()
+            await give_way()
 
 
 def _counted(receive: Receive, count: Callable[[int], None]) -> Receive:
@@ -163,7 +159,7 @@ def release_body(scope: Scope) -> None:
 async def pause_after(body: bytes) -> None:
     """Yield after parsing a large body, so that execution starts in a new time slice."""
     if len(body) > PARSED_AT_ONCE_BYTES_MAX:
-        await asyncio.sleep(0)
+        await give_way()
 
 
 def model_of(adapter: TypeAdapter[M], body: bytes) -> M:

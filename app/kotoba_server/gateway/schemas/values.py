@@ -6,7 +6,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import Annotated, Any, Final, Literal, TypeVar
@@ -17,6 +16,7 @@ from pydantic_core import CoreSchema
 from typing_extensions import TypeAliasType
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.scheduler import give_way
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import (
     INT_MAX,
@@ -314,7 +314,7 @@ async def convert_in_slices(
     for place, item in enumerate(items, start=1):
         made.append(convert(place - 1, item))
         if place % ITEMS_PER_TURN == 0:
-            await asyncio.sleep(0)
+            await give_way()
     return tuple(made)
 
 

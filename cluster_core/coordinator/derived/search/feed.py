@@ -9,13 +9,13 @@ searches cannot do without it. The new replica has the same history, unless the 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from hashlib import sha256
 from typing import Any, Final
 
 from cluster_core.common.deadlines import within
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Partition, Timestamp, id_of
 from cluster_core.coordinator.derived.version_source import (
@@ -100,7 +100,7 @@ class VersionFeed:
                 async for page in pages:
                     yield await _changes_of(index, structure, page, point.timestamp, since is None)
                     if len(page.finished) < len(some):
-                        await asyncio.sleep(0)
+                        await give_way()
 
 
 async def _changes_of(

@@ -25,6 +25,7 @@ from typing import Any, Final
 
 from cluster_core.common.memory import SMALL_BYTES
 from cluster_core.common.metrics import SearchMetrics
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Partition, Timestamp
@@ -359,7 +360,7 @@ class LocalIndex:
             while changes:
                 await self._apply(content, changes.pop(0))
                 if changes:
-                    await asyncio.sleep(0)
+                    await give_way()
         except (HistoryCollected, TooLarge):  # a build has no ended rows, so it may fit
             raise _Stale from None
         content.rows.settle(point.timestamp)

@@ -13,6 +13,7 @@ from typing import Final
 
 from cluster_core.common.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.scheduler import Request
 from cluster_core.common.tenants import OWNER, Shortages, Slots
 from cluster_core.coordinator.statements.activity.registry import Activity
 
@@ -37,7 +38,11 @@ class Admission:
         slots.acquire(activity.tenant)
         token = OWNER.set(activity.owner())
         try:
-            yield
+            if activity.client.protocol == "embedded":  # no gateway has begun a request
+                with Request():
+                    yield
+            else:
+                yield
         finally:
             OWNER.reset(token)
             slots.release(activity.tenant)

@@ -23,6 +23,7 @@ from cluster_core.common.activity import (
     database_of_transaction,
 )
 from cluster_core.common.deadlines import within
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
@@ -125,7 +126,7 @@ class ClusterActivity:
         found: list[RunningTransaction] = []
         for some in in_chunks(self._selected(request), DESCRIBED_PER_TURN):
             found += [one.describe() for one in some]
-            await asyncio.sleep(0)
+            await give_way()
         return found
 
     def _terminate(self, request: _ActivityRequest) -> list[Termination]:

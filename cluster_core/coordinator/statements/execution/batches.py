@@ -18,6 +18,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.common.deadlines import in_ms
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Timestamp
@@ -226,4 +227,4 @@ async def _attach_records(store: SnapshotStore, timestamp: Timestamp) -> None:
         for element in some:
             load_record(element, store.cids.record_of(element))
             stamp(element, timestamp)
-        await asyncio.sleep(0)
+        await give_way()

@@ -18,6 +18,7 @@ from itertools import groupby
 from typing import Final, TypeVar
 
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.changefeed.feed import RETRY_S, SLICE_CHANGES
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -103,7 +104,7 @@ class SnapshotChangeLog:
                     if len(piece) < SLICE_CHANGES:
                         break
                     last = piece[-1]
-                    await asyncio.sleep(0)
+                    await give_way()
 
     async def _when_closed(self, timestamp: Timestamp, read: Callable[[], Awaitable[T]]) -> T:
         """Run ``read`` once ``timestamp`` is closed, with retries until the deadline."""

@@ -8,11 +8,11 @@ are hidden from the transaction's later reads, and deleted in chunks at its comm
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.common.versions import SEGMENTS
@@ -103,7 +103,7 @@ class Deletion:
                 for some in in_chunks(self._overlay.relationships_in(links), CHUNK):
                     for relationship in some:
                         self._changes.delete(relationship, detached=True)
-                    await asyncio.sleep(0)
+                    await give_way()
         return None
 
     async def _detach_hub(self, hub: EntityId) -> None:
@@ -113,7 +113,7 @@ class Deletion:
                     if identity_of(one) in self._changes.touched:
                         self._changes.delete(one, detached=True)
                     one.deleted = True
-            await asyncio.sleep(0)
+            await give_way()
         count, most = 0, self._context.limits.detach_edges_max
         async with aclosing(self._links([hub])) as pieces:
             async for links in pieces:

@@ -16,6 +16,7 @@ from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId
 from cluster_core.graph.model.ordering import order_key
@@ -122,7 +123,7 @@ class Sampler:
             count, seen = count + here, seen + 1
             drawn += [(one, group) for one in ids]
             if seen % PARTITIONS_PER_TURN == 0:
-                await asyncio.sleep(0)
+                await give_way()
         if not seen:
             return _UNKNOWN
         return Sample(count * partitions.count / seen, await self._properties(sorted(drawn)))

@@ -6,11 +6,11 @@ the changes since the previous read, and a transaction that never reads its writ
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias, cast
 
+from cluster_core.common.scheduler import give_way
 from cluster_core.cypher.property_values import key_bytes, values_key
 from cluster_core.cypher.values import Element, Node, Relationship
 
@@ -52,7 +52,7 @@ class _Index:
             unpaused_bytes += _ENTRY_BYTES + sum(map(key_bytes, keys))
             if unpaused_bytes > _BYTES_PER_TURN:
                 unpaused_bytes = 0
-                await asyncio.sleep(0)
+                await give_way()
         self.stale = {}
 
     def _move(self, identity: bytes, element: Element, keys: Sequence[Hashable]) -> None:

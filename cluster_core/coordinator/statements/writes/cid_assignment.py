@@ -7,7 +7,6 @@ transaction become a second version that replaces the first.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
@@ -16,6 +15,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.statements.writes.elements import identity_of, is_new
 from cluster_core.coordinator.statements.writes.size_advice import too_large
@@ -223,7 +223,7 @@ class CidAssigner:
         values = size = 0
         for turn, some in enumerate(self._in_turns()):
             if turn:
-                await asyncio.sleep(0)
+                await give_way()
             operations = [one.operation for one in some]
             values += sum(
                 [values_in(one) for one in operations if getattr(one, "properties", None)]

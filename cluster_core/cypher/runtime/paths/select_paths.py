@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
+from cluster_core.common.large_heaps import finish_later
 from cluster_core.cypher.parser.expressions import Selector
 from cluster_core.cypher.runtime.context import BATCH, Row, Rows
 from cluster_core.cypher.runtime.operators.hops import with_nodes
@@ -84,7 +85,7 @@ class SelectPaths(Stage):
             ):
                 return graph
             if self.kept_bytes > FREED_AT_ONCE_BYTES:
-                self.run.scheduler.finish_later(graph.freeing())
+                finish_later(graph.freeing())
             self.release()
         self._graph = StateGraph(self.run, self.keeper(), self.segments, row)
         self._graph.start(row[self.near].id)

@@ -62,7 +62,7 @@ async def send(client: httpx.AsyncClient, *operations: Any) -> dict[str, Any]:
 
 def alone() -> TimeSlice:
     """With nobody else at work."""
-    return TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())
+    return TimeSlice(OPERATIONS_PER_SLICE)
 
 
 def codes(document: dict[str, Any]) -> list[str]:

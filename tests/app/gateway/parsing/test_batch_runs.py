@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Sequence
 
@@ -24,9 +23,7 @@ def body_with(value: object) -> bytes:
 
 
 async def read(body: bytes, operations_max: int = COUNT) -> Sequence[Line]:
-    return await read_json_batch(
-        body, operations_max, 1 << 20, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())
-    )
+    return await read_json_batch(body, operations_max, 1 << 20, TimeSlice(OPERATIONS_PER_SLICE))
 
 
 async def test_operations_are_parsed_in_runs_not_individually(
