@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import islice
 from typing import TypeVar
 
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduler import give_way, lose_priority
 
 __all__ = ["TimeSlice", "in_chunks", "in_slices"]
 
@@ -20,12 +20,13 @@ T = TypeVar("T")
 class TimeSlice:
     """Counts the work of one task, and yields to the event loop when it reaches ``work_max``.
 
-    The caller chooses the unit of work.
+    The caller chooses the unit of work. With ``is_long``, a request that fills one slice is long.
     """
 
-    __slots__ = ("_work_max", "work")
+    __slots__ = ("_is_long", "_work_max", "work")
 
-    def __init__(self, work_max: int) -> None:
+    def __init__(self, work_max: int, *, is_long: bool = False) -> None:
+        self._is_long = is_long
         self._work_max = work_max
         self.work = 0
         """Work done in the current slice. Code that cannot await adds to it directly."""
@@ -47,6 +48,8 @@ class TimeSlice:
     async def yield_now(self) -> None:
         """Let the event loop run, and start a new slice."""
         self.work = 0
+        if self._is_long:
+            lose_priority()
         await give_way()
 
 

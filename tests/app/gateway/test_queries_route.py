@@ -12,6 +12,7 @@ import httpx
 import pytest
 
 from cluster_core.common.hlc import format_timestamp
+from cluster_core.common.scheduler import scheduler
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import cid_text
@@ -335,6 +336,7 @@ async def test_concurrent_responses_are_encoded_one_chunk_at_a_time(
         return {}
 
     monkeypatch.setattr(rendering, "_row_json", write)
+    scheduler().steady_s = lambda: len(written) * 10e-6
     database = FakeDatabase()
     database.rows = [vertex("alice")] * 1_000
     http = httpx.AsyncClient(
@@ -360,6 +362,7 @@ async def test_large_queries_are_parsed_one_after_another(monkeypatch: pytest.Mo
         raise InvalidRequest("no query", errors=[])
 
     monkeypatch.setattr(bodies, "request_of", parse)
+    scheduler().steady_s = lambda: len(parsed) * 0.02
     gateway = create_app(FakeDatabase())
     async with httpx.AsyncClient(
         transport=httpx.ASGITransport(gateway), base_url="http://localhost"

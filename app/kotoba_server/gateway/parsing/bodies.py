@@ -64,7 +64,7 @@ class Bodies:
 
     def time_slice(self) -> TimeSlice:
         """Return a time slice for one request."""
-        return TimeSlice(OPERATIONS_PER_SLICE)
+        return TimeSlice(OPERATIONS_PER_SLICE, is_long=True)
 
     async def read(
         self,
