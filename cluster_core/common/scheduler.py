@@ -29,6 +29,7 @@ from cluster_core.common.tenants import OWNER
 __all__ = ["SCHEDULER", "Request", "Scheduler", "give_way", "lose_priority", "scheduler"]
 
 QUANTUM_S: Final = 0.0015
+SLICE_S: Final = 0.002
 REST_TURNS: Final = 8
 """Enough for a request to get from its socket to its handler, or for a Raft message's response."""
 SHORT_YIELDS: Final = 2
@@ -164,6 +165,11 @@ class Scheduler:
             self.demote(request)
         if not self._may_continue():
             await self._wait((request and request.queue) or OWNER.get().tenant.database)
+
+    def is_overdue(self) -> bool:
+        """Return True if the running slice should end, whatever its estimated work."""
+        began = self._began
+        return began is not None and self.steady_s() - began > max(SLICE_S, -self._credit_s)
 
     def earn(self, worked_s: float) -> None:
         """Count long work. Only that of another thread needs a call from outside."""

@@ -1,7 +1,7 @@
 """Cooperative time slicing: a long computation counts its work and yields to the event loop.
 
 No loop over a large input may run to its end without giving way (``scheduler.py``). A slice should
-take about 2 ms. It is measured in work and not by a clock, which keeps simulations deterministic.
+take about 2 ms. It ends by estimated work, and earlier if the clock shows the estimate to be low.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import islice
 from typing import TypeVar
 
-from cluster_core.common.scheduler import give_way, lose_priority
+from cluster_core.common.scheduler import Scheduler, give_way, lose_priority, scheduler
 
 __all__ = ["TimeSlice", "in_chunks", "in_slices"]
 
@@ -23,31 +23,35 @@ class TimeSlice:
     The caller chooses the unit of work. With ``is_long``, a request that fills one slice is long.
     """
 
-    __slots__ = ("_is_long", "_work_max", "work")
+    __slots__ = ("_is_long", "_scheduler", "_work_max", "work")
 
     def __init__(self, work_max: int, *, is_long: bool = False) -> None:
         self._is_long = is_long
+        self._scheduler: Scheduler | None = None
+        """Set by the first yield, so that small work never reads the clock."""
         self._work_max = work_max
         self.work = 0
         """Work done in the current slice. Code that cannot await adds to it directly."""
 
     @property
     def is_used_up(self) -> bool:
-        return self.work >= self._work_max
+        return self.work >= self._work_max or (
+            self._scheduler is not None and self._scheduler.is_overdue()
+        )
 
     async def spend(self, work: int) -> None:
         """Count ``work``, and yield if the slice is used up."""
         self.work += work
-        if self.work >= self._work_max:
+        if self.is_used_up:
             await self.yield_now()
 
     async def yield_if_used_up(self) -> None:
-        if self.work >= self._work_max:
+        if self.is_used_up:
             await self.yield_now()
 
     async def yield_now(self) -> None:
         """Let the event loop run, and start a new slice."""
-        self.work = 0
+        self.work, self._scheduler = 0, scheduler()
         if self._is_long:
             lose_priority()
         await give_way()

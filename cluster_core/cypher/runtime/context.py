@@ -39,6 +39,8 @@ BATCH: Final = 1_000
 """The number of rows passed between operators at a time, if they hold Python objects."""
 PAUSE_AFTER: Final = 2_000
 """The work between two yields to the scheduler. A unit of work is about a microsecond."""
+TIMED_WORK_MIN: Final = 64
+"""After a step of so much work, the clock is read too."""
 READ_WORK: Final = 50
 """The fixed work of one request to the store."""
 UNPAUSED_MAX: Final = 400_000
@@ -189,7 +191,7 @@ class ExecutionContext:
 
     async def spend(self, work: int) -> None:
         self.work += work
-        if self.work > PAUSE_AFTER:
+        if self.work > PAUSE_AFTER or (work >= TIMED_WORK_MIN and self.scheduler.is_overdue()):
             await self.pause()
 
     def handle(self, value: Datum) -> int:

@@ -271,9 +271,11 @@ class _ColumnIds:
             self._keep(-typed.size_bytes)
         if keys is None:
             keys = _local_keys(vector)
+            await run.spend(len(vector) // 16)
         if keys is None:
             return await self._of_values(run, vector)
         local, distinct = DenseIds().assign(keys)
+        await run.spend(len(keys) // _ROWS_PER_WORK)
         of_distinct = self._of_strings if type(vector) in (Strings, Texts) else self._of_values
         ids, firsts = await of_distinct(run, vector.take(distinct))
         return ids.take(local), distinct.take(firsts)

@@ -30,6 +30,7 @@ from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
     BATCH,
     PAUSE_AFTER,
+    TIMED_WORK_MIN,
     BatchTooLong,
     ExecutionContext,
     Keep,
@@ -359,7 +360,7 @@ async def flow_batches(
             run.work += work
             if run.charge_group is not None:
                 run.charge_group(work)
-            if run.work > PAUSE_AFTER:
+            if run.work > PAUSE_AFTER or (work >= TIMED_WORK_MIN and run.scheduler.is_overdue()):
                 await run.pause()
             if output is None:
                 stack.pop()

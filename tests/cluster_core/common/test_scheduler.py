@@ -11,6 +11,7 @@ import pytest
 from cluster_core.common import scheduler
 from cluster_core.common.scheduler import Request, Scheduler, give_way, lose_priority
 from cluster_core.common.tenants import Owner, Tenant, owned_by
+from cluster_core.common.time_slice import TimeSlice
 from tests.simulation.harness.loop import SimLoop
 
 SLICE_S = 0.002
@@ -94,6 +95,15 @@ async def databases_share_equally_and_their_tasks_take_turns(load):
     assert Counter(load.slices[:120]) == {"s": 60, "a": 20, "b": 20, "c": 20}
 
 
+async def a_low_estimate_does_not_lengthen_later_slices(load):
+    time_slice, lengths = TimeSlice(100), []
+    for _ in range(200):
+        load.loop.work(0.0007)
+        await time_slice.spend(1)
+        lengths.append(time_slice.work + 1)
+    assert max(lengths[100:]) == 3
+
+
 async def first_slices_do_not_add_up(load):
     async def request():
         with Request():
@@ -124,6 +134,7 @@ async def a_blocked_request_does_not_hold_up_its_blocker(load):
         cancelled_waiters_hold_up_nobody,
         databases_share_equally_and_their_tasks_take_turns,
         first_slices_do_not_add_up,
+        a_low_estimate_does_not_lengthen_later_slices,
         a_blocked_request_does_not_hold_up_its_blocker,
     ],
 )

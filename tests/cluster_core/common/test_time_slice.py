@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable
 
+from cluster_core.common.scheduler import scheduler
 from cluster_core.common.time_slice import TimeSlice, in_slices
 
 
@@ -16,6 +17,7 @@ async def yields(step: Awaitable[None]) -> bool:
 
 
 async def test_a_slice_yields_when_used_up_and_does_not_carry_work_over() -> None:
+    scheduler().steady_s = lambda: 0.0
     time_slice = TimeSlice(10)
     yielded = [await yields(time_slice.spend(work)) for work in (9, 1, 25, 9, 1)]
     assert yielded == [False, True, True, False, True]

@@ -31,8 +31,8 @@ __all__ = ["as_operations", "as_write_sets", "commit_item"]
 
 FORWARDED_CHANGES_MAX: Final = 7
 """A larger transaction prefers a home that this server leads, so that its writes travel once."""
-ENTITIES_PER_TURN: Final = 500
-"""Entities added between yields, at about 10 µs each."""
+ENTITIES_PER_TURN: Final = 150
+"""Entities added between yields, at about 15 µs each."""
 
 
 async def commit_item(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
