@@ -154,8 +154,9 @@ lint: $(READY) $(CLIENTS_READY)
 sim: $(READY)
 	@$(SIMULATE) --backups --first $(FIRST) --count $(SEEDS)
 
+# These seeds cover every mode: 8 is sharded, 10 has timed slices, 11 a tenant, and 12 an upgrade.
 sim-ci: $(READY)
-	@$(SIMULATE) --regressions --first 0 --count 6
+	@$(SIMULATE) --regressions --first 8 --count 6
 
 sim-mutants: $(READY)
 	@$(SEEDED) -m tests.simulation.mutants

@@ -37,6 +37,7 @@ from tests.simulation.harness.eager_search import eager_search
 from tests.simulation.harness.forced_sharding import forced_sharding
 from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.large_statements import low_thresholds, with_small_segments
+from tests.simulation.harness.timed_slices import timed_slices
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
 
 __all__ = ["FORGETFUL", "Plan", "Run", "run"]
@@ -293,6 +294,7 @@ def run(
             eager_cache(for_writes=True) if cached_readers else nullcontext(),
             eager_search() if search_clients else nullcontext(),
             forced_sharding(small_answers=seed % 2 == 0) if sharded else nullcontext(),
+            timed_slices(seed) if large_statements and seed % 3 == 1 else nullcontext(),
             low_thresholds() if large_statements else nullcontext(),
         ):
             world = simulate(seed, scenario, nodes=nodes, config=config)
