@@ -61,8 +61,12 @@ class Kotoba:
     def bulk_load(self, options: Sequence[str]) -> None:
         """Start the servers, and run ``kotoba import --bulk`` with ``options``."""
         self.start()
+        self.command("import", "--bulk", *options)
+
+    def command(self, *arguments: str) -> None:
+        """Run ``kotoba`` with ``arguments``."""
         command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
-        command += ["--url", self.cluster.urls[0], "import", "--bulk", *options]
+        command += ["--url", self.cluster.urls[0], *arguments]
         subprocess.run(command, env=node_environment(), stdout=sys.stderr, check=True)
 
     def constrain(self, label: str) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from benchmarks.transactions.run import Results, Sample
 
-__all__ = ["faults", "report"]
+__all__ = ["faults", "report", "table"]
 
 
 def _latency(percent: int) -> Callable[[Sequence[Sample]], str]:
@@ -37,10 +37,10 @@ def report(results: Results) -> Iterator[str]:
             [workload, *(cell(row[target]) for cell in _COLUMNS.values())]
             for workload, row in results.items()
         )
-        yield from _table([target, *_COLUMNS], rows)
+        yield from table([target, *_COLUMNS], rows)
     for column in ("Per second", "CPU, ms") if len(targets) > 1 else ():
         rows = ([name, *map(_COLUMNS[column], row.values())] for name, row in results.items())
-        yield from _table([column, *targets], rows)
+        yield from table([column, *targets], rows)
     found = [fault for target in targets for fault in faults(results, target)]
     yield from found or ["No transaction failed, and every counter matches its commits."]
 
@@ -53,7 +53,7 @@ def faults(results: Results, target: str) -> Iterator[str]:
             yield f"{workload}, {target}: THE COUNTER IS OFF BY {miscount:,}"
 
 
-def _table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
+def table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
     for cells in (titles, ["---", *["---:"] * (len(titles) - 1)], *rows):
         yield f"| {' | '.join(cells)} |"
     yield ""

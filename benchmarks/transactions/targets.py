@@ -31,6 +31,9 @@ class Target:
     database_name: str
     cpu_s: Callable[[], float]
     """The CPU time of all its servers so far."""
+    bolt_address: str
+    """That of its first server."""
+    login: tuple[str, str] | None = None
 
 
 @contextmanager
@@ -41,10 +44,12 @@ def kotoba(
     servers: int,
     partitions: int,
     bin_folder: Path | None = None,
+    **settings: object,
 ) -> Iterator[Target]:
     """Run a cluster of this release, or of the one that is installed in ``bin_folder``."""
-    options = {"partition_count": partitions, "replication_factor": min(servers, 3)}
-    database = Kotoba(folder, servers, None, bolt_port=free_run(servers), **options)
+    options = {"partition_count": partitions, "replication_factor": min(servers, 3), **settings}
+    bolt_port = free_run(servers + 1)  # one more server may join
+    database = Kotoba(folder, servers, None, bolt_port=bolt_port, **options)
     cluster = database.cluster
     if bin_folder is not None:
         for node in cluster.nodes.values():
@@ -56,8 +61,9 @@ def kotoba(
         database.execute("CREATE INDEX FOR (k:Category) ON (k.name)", {})
         database.execute("CALL db.awaitIndexes()", {})
         cluster.wait_settled(_SETTLE_S)
-        with neo4j.GraphDatabase.driver(f"neo4j://{cluster.nodes['node1'].bolt_address}") as driver:
-            yield Target(database, driver, "neo4j", lambda: sum(cpu_s(cluster)))
+        address = f"{HOST}:{bolt_port}"
+        with neo4j.GraphDatabase.driver(f"neo4j://{address}") as driver:
+            yield Target(database, driver, "neo4j", lambda: sum(cpu_s(cluster)), address)
 
 
 @contextmanager
@@ -75,5 +81,8 @@ def arcadedb(folder: Path, tables: Sequence[Table]) -> Iterator[Target]:
         for label in _KEYED:
             database.index(label, "id", "LONG", "UNIQUE")
         database.index("Category", "name", "STRING", "NOTUNIQUE")
-        with neo4j.GraphDatabase.driver(f"bolt://{HOST}:{port}", auth=database.login) as driver:
-            yield Target(database, driver, "shop", lambda: process_cpu_s(database.pid))
+        address, login = f"{HOST}:{port}", database.login
+        with neo4j.GraphDatabase.driver(f"bolt://{address}", auth=login) as driver:
+            yield Target(
+                database, driver, "shop", lambda: process_cpu_s(database.pid), address, login
+            )

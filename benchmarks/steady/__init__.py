@@ -1,0 +1,1 @@
+"""Steady latency: short statements beside long work, and over a long run (``soak``)."""
