@@ -17,6 +17,7 @@ import msgspec
 
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Name, Timestamp
+from cluster_core.graph.evaluation.footprint import Footprint
 from cluster_core.graph.evaluation.parts import LARGE_DETACH
 from cluster_core.graph.evaluation.read_set import ReadSetMatcher
 from cluster_core.graph.indexes.constraints import Constraints, constraints_by_label
@@ -99,6 +100,7 @@ class Evaluation:
         """The start key for scans of a vertex. No live edge, stored or in flight, precedes it."""
         self._plain: dict[bytes, tuple[bytes | None, int]] = {}
         self._intents: dict[bytes, Intent] = {}
+        self._footprints: dict[bytes, Footprint] = {}
         self._flight: deque[Draft] = deque()
         for intent in intents:
             self._take(intent)
@@ -283,6 +285,12 @@ class Evaluation:
         """All undecided intents."""
         return self._intents.values()
 
+    def footprint(self, intent: Intent) -> Footprint:
+        """The footprint of an undecided intent."""
+        if intent.transaction not in self._footprints:
+            self._footprints[intent.transaction] = intent.footprint()
+        return self._footprints[intent.transaction]
+
     @property
     def lowest_prepared(self) -> Timestamp | None:
         """The lowest prepare timestamp of any undecided intent. None of them commits below it."""
@@ -390,12 +398,14 @@ class Evaluation:
         self._intents[intent.transaction] = intent
         if is_segment(intent.transaction):
             self.segments.add(intent)
+            self.footprint(intent)  # one validation may meet thousands of segments
         self.locks.acquire(intent.locks, (intent.begin, intent.transaction))
         if intent.read_set is not None:
             self.held[intent.transaction] = (intent, ReadSetMatcher(intent.read_set))
 
     def _drop(self, intent: Intent) -> None:
         self._intents.pop(intent.transaction, None)
+        self._footprints.pop(intent.transaction, None)
         self.held.pop(intent.transaction, None)
         if is_segment(intent.transaction):
             self.segments.remove(intent)

@@ -1,18 +1,19 @@
 """Write intents: the provisional writes and locks of undecided transactions in a partition.
 
 Intents are replicated state, keyed by transaction id. Every replica indexes the applied ones in
-memory. A read at T waits for the intents on its entities that were prepared at or below T.
+memory. A read at T waits for those that were prepared at or below T and could change its answer.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
 import msgspec
 
 from cluster_core.common.types import EntityId, GroupId, Name, Timestamp, id_of
+from cluster_core.graph.evaluation.footprint import Footprint, ReadScope
 from cluster_core.graph.evaluation.parts import LockKind
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.replication.waiters import Waiters
@@ -36,7 +37,10 @@ WIDE_HOLDERS_MAX: Final = 16
 """Every lookup visits all wide intents of its partition, so further ones are indexed after all."""
 ALWAYS_WIDE_LOCKS: Final = 1_000
 """Except those with this many locks: a new leader may have hundreds of segments to index."""
+EAGER_FOOTPRINT_BYTES: Final = 16 << 10
+"""The footprint of a larger intent is derived at once, since one read may meet thousands."""
 
+_SHARED: Final = LockKind.SHARED.value
 _NONE: Final = msgspec.Raw(msgspec.msgpack.encode(None))
 _EMPTY: Final = msgspec.Raw(msgspec.msgpack.encode([]))
 
@@ -63,6 +67,10 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
     """
     read_set: ReadSet | None = None
     """The reads that no write may touch until the decision (``txn/read_validation.py``)."""
+
+    def footprint(self) -> Footprint:
+        changes, written = [value for _, value in self.changes], [key for key, _ in self.writes]
+        return Footprint(changes, written, detaches=bool(self.detach))
 
 
 class StoredIntent(msgspec.Struct, array_like=True, gc=False):
@@ -96,8 +104,18 @@ class StoredIntent(msgspec.Struct, array_like=True, gc=False):
     def written_bytes(self) -> int:
         return len(self.writes) + len(self.pointers) + len(self.changes)
 
-    def locked(self) -> list[EntityId]:
-        return [entity for entity, _ in _decode_locks(self.locks)]
+    def locked(self) -> dict[EntityId, bool]:
+        """The locked entities, each with True if its record may change."""
+        locks = _decode_locks(self.locks)
+        locked = {entity: kind != _SHARED for entity, kind in locks}
+        if len(locked) < len(locks):
+            locked.update({entity: True for entity, kind in locks if kind != _SHARED})
+        return locked
+
+    def footprint(self) -> Footprint:
+        changes = [pair.value for pair in _decode_pairs(self.changes)]
+        written = [pair.key for pair in _decode_pairs(self.writes)]
+        return Footprint(changes, written, detaches=bool(self.detach))
 
     def committed(self, group: GroupId, commit: Timestamp) -> tuple[list[bytes], list[bytes]]:
         """The keys and values that a commit at ``commit`` writes."""
@@ -131,13 +149,14 @@ class IntentIndex:
 
     def __init__(self) -> None:
         self._intents: dict[bytes, tuple[StoredIntent, float]] = {}
-        self._by_entity: dict[EntityId, dict[bytes, None]] = {}
-        self._wide: dict[bytes, frozenset[EntityId]] = {}
+        self._by_entity: dict[EntityId, dict[bytes, bool]] = {}
+        self._wide: dict[bytes, dict[EntityId, bool]] = {}
         """The entities of wide intents, which are not in ``_by_entity``."""
         self._unlisted: dict[bytes, StoredIntent] = {}
         """Intents that are indexed only when a reader asks. Most are resolved unseen, and
         indexing the locks of an edge on three servers takes 15 µs.
         """
+        self._footprints: dict[bytes, Footprint] = {}
         self._waiting: dict[bytes, Waiters[Timestamp]] = {}
         self.detaching: set[EntityId] = set()
         """Vertices whose local edges are locked by a transaction. A read that finds such an edge,
@@ -153,6 +172,8 @@ class IntentIndex:
             self._unlink(before[0])
         self._intents[intent.transaction] = (intent, now)
         self._unlisted[intent.transaction] = intent
+        if intent.written_bytes > EAGER_FOOTPRINT_BYTES:
+            self._footprint(intent)
         if intent.detach:
             self.detaching.add(intent.detach)
 
@@ -169,14 +190,15 @@ class IntentIndex:
         for transaction, intent in self._unlisted.items():
             locked = intent.locked()
             if is_wide(len(locked), len(self._wide)):
-                self._wide[transaction] = frozenset(locked)
+                self._wide[transaction] = locked
                 continue
-            for entity in locked:
-                self._by_entity.setdefault(entity, {})[transaction] = None
+            for entity, may_change in locked.items():
+                self._by_entity.setdefault(entity, {})[transaction] = may_change
         self._unlisted.clear()
 
     def _unlink(self, intent: StoredIntent) -> None:
         self.detaching.discard(intent.detach)
+        self._footprints.pop(intent.transaction, None)
         if self._unlisted.pop(intent.transaction, None) is not None:
             return
         if self._wide.pop(intent.transaction, None) is not None:
@@ -214,33 +236,44 @@ class IntentIndex:
         timestamp: Timestamp,
         names: Collection[Name] | None,
         *,
+        scope: ReadScope | None = None,
         skip_detach_locks: bool = False,
     ) -> StoredIntent | None:
-        """An intent on one of ``names`` that was prepared at or below ``timestamp``, if any.
-
-        If ``names`` is None, any intent counts except read-only ones and, with
-        ``skip_detach_locks``, those that only lock edges.
-        """
+        """An intent that a read at ``timestamp`` must wait for; see ``QueryHost.settle``."""
         if not self._intents:
             return None
         if names is None:
-            for intent, _ in self._intents.values():
-                is_passed = intent.only_reads or (skip_detach_locks and intent.only_holds)
-                if intent.prepared <= timestamp and not is_passed:
-                    return intent
-            return None
-        self._list_all()
-        ids = frozenset(map(id_of, names)) if self._wide else ()
-        for transaction, locked in self._wide.items():
-            intent = self._intents[transaction][0]
-            if intent.prepared <= timestamp and not locked.isdisjoint(ids):
+            candidates = self._writers(skip_detach_locks=skip_detach_locks)
+        else:
+            candidates = self._holders(names, with_shared=scope is not None)
+        for intent in candidates:
+            if intent.prepared <= timestamp and (
+                scope is None or self._footprint(intent).overlaps(scope)
+            ):
                 return intent
-        for name in names:
-            for transaction in self._by_entity.get(id_of(name), ()):
-                intent = self._intents[transaction][0]
-                if intent.prepared <= timestamp:
-                    return intent
         return None
+
+    def _writers(self, *, skip_detach_locks: bool) -> Iterator[StoredIntent]:
+        for intent, _ in self._intents.values():
+            if not (intent.only_reads or (skip_detach_locks and intent.only_holds)):
+                yield intent
+
+    def _holders(self, names: Collection[Name], *, with_shared: bool) -> Iterator[StoredIntent]:
+        self._list_all()
+        ids = dict.fromkeys(map(id_of, names))
+        for transaction, locked in self._wide.items():
+            common = locked.keys() & ids.keys()
+            if common and (with_shared or any(map(locked.get, common))):
+                yield self._intents[transaction][0]
+        for entity in ids if self._by_entity else ():
+            for transaction, may_change in self._by_entity.get(entity, {}).items():
+                if with_shared or may_change:
+                    yield self._intents[transaction][0]
+
+    def _footprint(self, intent: StoredIntent) -> Footprint:
+        if intent.transaction not in self._footprints:
+            self._footprints[intent.transaction] = intent.footprint()
+        return self._footprints[intent.transaction]
 
     def decided(self, transaction: bytes) -> asyncio.Future[Timestamp]:
         """A future for the commit timestamp, or 0 for an abort, once that is applied here."""

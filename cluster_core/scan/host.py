@@ -10,6 +10,7 @@ import msgspec
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import EntityId, Name, NodeId, Timestamp
+from cluster_core.graph.evaluation.footprint import ReadScope
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.storage.cache import RecordCache
 
@@ -114,15 +115,16 @@ class QueryHost(Protocol):
         timestamp: Timestamp,
         names: Collection[Name] | None,
         *,
+        scope: ReadScope | None = None,
         skip_detach_locks: bool = False,
     ) -> None:
-        """Wait until every intent on ``names`` prepared at or below ``timestamp`` is applied or
-        aborted.
+        """Wait for the intents, prepared at or below ``timestamp``, that could change a read.
 
-        An intent is *on* an entity if it locks it: it may write its record or one of its adjacency
-        entries (``source`` of OUT, ``target`` of IN). None means every intent in the partition.
-        ``skip_detach_locks`` then skips the intents of :meth:`detaching` that write nothing
-        themselves; it is for callers that read no edges, or settle the ends of each edge.
+        - Records (only ``names``): those that hold more than a SHARED lock on one of them.
+        - A scan (only ``scope``): those whose footprint overlaps it.
+        - Adjacency lists (both): those with such a footprint and any lock on one of the vertices.
+        - Neither: all that write. ``skip_detach_locks`` skips the intents of :meth:`detaching` that
+          write nothing themselves; it is for callers that settle the ends of each edge.
 
         Raises :class:`ReadAgain` if the read is strong and an intent committed above ``timestamp``.
         """

@@ -8,7 +8,8 @@ from typing import Final
 
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, group_of
-from cluster_core.graph.model.records import record_properties
+from cluster_core.graph.evaluation.footprint import ANY_LABEL, ReadScope
+from cluster_core.graph.model.records import EDGE, record_properties
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.predicates import Predicate, predicate
 from cluster_core.scan.task_context import TaskContext
@@ -29,7 +30,9 @@ _SPLIT: Final = {
 
 
 async def expand(task: ExpandTask, work: TaskContext) -> ExpandResult:
-    await work.settle_each(task.partitions, task.vertices)
+    if work.unsettled:
+        scope = ReadScope(EDGE, task.labels or [ANY_LABEL])
+        await work.settle_each(task.partitions, task.vertices, scope)
     held = {partition: set(work.host.detaching(partition)) for partition in work.unsettled}
     result = await _AdjacencyReader(task, work).read()
     if await _settle_far_ends(held, work, result):

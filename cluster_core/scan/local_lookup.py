@@ -44,7 +44,7 @@ async def load(task: LoadTask, work: TaskContext) -> LoadResult:
     if task.exact:
         # No lock names the CID of a version that an undecided transaction wrote.
         for partition in sorted(set(task.partitions)):
-            await work.settle_all(partition, skip_detach_locks=True)
+            await work.settle_all(partition)
     else:
         await work.settle_each(task.partitions, task.names)
     fits = RecordFilter(task.kind, [], task.where).fits
@@ -167,7 +167,7 @@ async def locate(task: LocateTask, work: TaskContext) -> LocateResult:
     missing = list(dict.fromkeys(task.digests))
     for partition in sorted(set(task.partitions)):
         if task.thorough:
-            await work.settle_all(partition, skip_detach_locks=True)
+            await work.settle_all(partition)
         else:
             await work.settle(partition, missing)
         missing = await _locate_in(partition, missing, task.exact, work, found)

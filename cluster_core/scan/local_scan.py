@@ -13,9 +13,10 @@ from typing import Final
 from msgspec import structs
 
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of
+from cluster_core.graph.evaluation.footprint import ANY_LABEL, ReadScope
 from cluster_core.graph.indexes.definitions import VALUE_BYTES_MAX
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.graph.model.records import VERTEX, edge_ends, record_labels, record_properties
+from cluster_core.graph.model.records import edge_ends, record_labels, record_properties
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.local_index import (
     IndexRefused,
@@ -76,7 +77,7 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
         after = _after_in(partition, task.after)
         if after is None:
             continue
-        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
+        await work.settle_all(partition, _scope_of(task))
         batches = _entities_by_id(task, partition, after, work)
         for pairs, told in _in_runs(batches, work) if task.where else batches:
             await work.yield_if_used_up()
@@ -101,6 +102,11 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
                 return result
     result.scanned = work.scanned
     return result
+
+
+def _scope_of(task: ScanTask | CountTask) -> ReadScope:
+    """Return all that the access path finds, so that its entries and records stay consistent."""
+    return ReadScope(task.kind, [task.access.label or ANY_LABEL])
 
 
 def _filter_of(task: ScanTask | CountTask, work: TaskContext) -> RecordFilter:
@@ -172,7 +178,7 @@ async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
     best = _TopK(task.limit + 1, work.budget.bytes)
     order = compile_order(task.order_by)
     for partition in partitions_to_scan(task, work):
-        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
+        await work.settle_all(partition, _scope_of(task))
         here = _pack_u16(partition)
         for pairs in _in_any_order(task.access, task.kind, partition, work):
             for key, record in wanted.matching(pairs):
@@ -206,7 +212,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
     heads: list[tuple[Row, int]] = []
     fits = RecordFilter(task.kind, task.labels, task.where).fits
     for partition in partitions_to_scan(task, work):
-        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
+        await work.settle_all(partition, _scope_of(task))
         (order,) = task.order_by
         stream = rows_in_order(task.access, task.kind, order, partition, task.after, work)
         streams.append(stream)
@@ -311,7 +317,7 @@ async def _count(task: CountTask, work: TaskContext) -> CountResult:
     groups = _Groups(task.groups_max, work.budget.bytes)
     enter = _enter_entries if task.access.counts(task.group_by) else _enter_records
     for partition in partitions_to_scan(task, work):
-        await work.settle_all(partition, skip_detach_locks=task.kind == VERTEX)
+        await work.settle_all(partition, _scope_of(task))
         for _ in enter(task, partition, groups, work):
             await work.yield_if_used_up()
             bound = groups.bound or ("scanned" if work.exhausted else None)

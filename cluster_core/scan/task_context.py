@@ -11,6 +11,7 @@ from typing import Final
 from cluster_core.common.ports import DATA
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of, id_of
+from cluster_core.graph.evaluation.footprint import ReadScope
 from cluster_core.graph.model.records import (
     VERTEX,
     all_properties,
@@ -84,14 +85,16 @@ class TaskContext:
         if not self.point.skip_intents:
             await self.host.settle(partition, self.timestamp, names)
 
-    async def settle_all(self, partition: int, *, skip_detach_locks: bool) -> None:
-        """Wait for all intents in ``partition``; see :meth:`QueryHost.settle`."""
+    async def settle_all(self, partition: int, scope: ReadScope | None = None) -> None:
+        """Wait for the intents within ``scope``, or else for all that may write a record."""
         if partition in self.unsettled and not self.point.skip_intents:
             await self.host.settle(
-                partition, self.timestamp, None, skip_detach_locks=skip_detach_locks
+                partition, self.timestamp, None, scope=scope, skip_detach_locks=scope is None
             )
 
-    async def settle_each(self, partitions: list[int], names: Sequence[Name]) -> None:
+    async def settle_each(
+        self, partitions: list[int], names: Sequence[Name], scope: ReadScope | None = None
+    ) -> None:
         """Wait for the intents on each name, in the partition at the same index."""
         if self.point.skip_intents or not self.unsettled:
             return
@@ -99,7 +102,7 @@ class TaskContext:
         for partition, name in zip(partitions, names, strict=True):
             grouped.setdefault(partition, []).append(name)
         for partition in sorted(grouped):
-            await self.host.settle(partition, self.timestamp, grouped[partition])
+            await self.host.settle(partition, self.timestamp, grouped[partition], scope=scope)
 
     async def settle_ends(self, partition: int, ends: Iterable[Name]) -> bool:
         """Wait for pending detach-deletes of ``ends`` in this partition.

@@ -99,11 +99,11 @@ def validate_except_lists(
         raise Outdated("a unique index that the statement read is no longer maintained")
     if not evaluation.is_written_after(read_set.since):
         return
-    footprint = ReadSetMatcher(read_set)
+    matcher = ReadSetMatcher(read_set)
     if (
         _has_newer_entry(evaluation, read_set)
-        or _has_newer_change(evaluation, footprint, limits.validated_changes_max, is_unlocked)
-        or _has_newer_in_flight(evaluation, footprint, is_unlocked)
+        or _has_newer_change(evaluation, matcher, limits.validated_changes_max, is_unlocked)
+        or _has_newer_in_flight(evaluation, matcher, is_unlocked)
     ):
         raise _changed()
 
@@ -166,10 +166,10 @@ def _has_newer_list(evaluation: Evaluation, read_set: ReadSet, walked: Iterator[
 
 
 def _has_newer_change(
-    evaluation: Evaluation, footprint: ReadSetMatcher, most: int, every_version: bool
+    evaluation: Evaluation, matcher: ReadSetMatcher, most: int, every_version: bool
 ) -> bool:
     """Check the predicate reads against the snapshot, and the newest or every later version."""
-    read_set, group = footprint.read_set, evaluation.group
+    read_set, group = matcher.read_set, evaluation.group
     if not read_set.sieves:
         return False
     end = keys.after(keys.table_prefix(group, keys.CHANGE))
@@ -192,29 +192,29 @@ def _has_newer_change(
         newer = ((user_key, evaluation.stored_at(user_key, at)) for user_key, at in suspects)
     else:
         newer = ((user_key, evaluation.record(user_key)) for user_key in dict(suspects))
-    return _differs(evaluation, footprint, newer)
+    return _differs(evaluation, matcher, newer)
 
 
 def _has_newer_in_flight(
-    evaluation: Evaluation, footprint: ReadSetMatcher, every_version: bool
+    evaluation: Evaluation, matcher: ReadSetMatcher, every_version: bool
 ) -> bool:
     if not evaluation.is_writing:
         return False
-    since = footprint.read_set.since
-    if footprint.read_set.sieves and evaluation.hides_version(since):
+    since = matcher.read_set.since
+    if matcher.read_set.sieves and evaluation.hides_version(since):
         raise Conflict("the leader has not yet applied the data that was read")
-    if every_version and footprint.read_set.sieves:
-        return _differs(evaluation, footprint, evaluation.all_in_flight())
-    return _differs(evaluation, footprint, evaluation.in_flight(since))
+    if every_version and matcher.read_set.sieves:
+        return _differs(evaluation, matcher, evaluation.all_in_flight())
+    return _differs(evaluation, matcher, evaluation.in_flight(since))
 
 
 def _differs(
-    evaluation: Evaluation, footprint: ReadSetMatcher, newer: Iterable[tuple[bytes, bytes]]
+    evaluation: Evaluation, matcher: ReadSetMatcher, newer: Iterable[tuple[bytes, bytes]]
 ) -> bool:
     def as_read(user_key: bytes) -> bytes:
-        return evaluation.stored_at(user_key, footprint.read_set.since)
+        return evaluation.stored_at(user_key, matcher.read_set.since)
 
-    return any(footprint.is_touched(user_key, value, as_read) for user_key, value in newer)
+    return any(matcher.is_touched(user_key, value, as_read) for user_key, value in newer)
 
 
 # 2. and 3. Pending and future writes.
@@ -224,17 +224,22 @@ def conflicting_writer(evaluation: Evaluation, read_set: ReadSet) -> Intent | No
     """Return the oldest undecided intent whose writes would touch ``read_set``.
 
     The writes of a large transaction are too many to decode, so they count as touching every
-    predicate read.
+    predicate read within their footprint.
     """
     if not (intents := evaluation.intents()):
         return None
-    footprint = ReadSetMatcher(read_set)
-    return _oldest(
-        intent
-        for intent in intents
-        if (read_set.sieves and intent.writes and is_segment(intent.transaction))
-        or _would_touch(evaluation, footprint, intent.writes, intent.detach)
-    )
+    matcher = ReadSetMatcher(read_set)
+
+    def conflicts(intent: Intent) -> bool:
+        if intent.detach and _has_edge_of(evaluation, read_set, intent.detach):
+            return True
+        if read_set.sieves and any(map(evaluation.footprint(intent).may_match, read_set.sieves)):
+            return is_segment(intent.transaction) or matcher.is_touched_by_any(
+                intent.writes, evaluation.record
+            )
+        return matcher.has_any_key(intent.writes)
+
+    return _oldest(filter(conflicts, intents))
 
 
 def conflicting_reader(
@@ -245,9 +250,9 @@ def conflicting_reader(
     """
     return _oldest(
         intent
-        for intent, footprint in evaluation.held.values()
+        for intent, matcher in evaluation.held.values()
         if transaction_of(intent.transaction) != writer
-        and _would_touch(evaluation, footprint, writes, detach)
+        and _would_touch(evaluation, matcher, writes, detach)
     )
 
 
@@ -256,11 +261,11 @@ def _oldest(intents: Iterable[Intent]) -> Intent | None:
 
 
 def _would_touch(
-    evaluation: Evaluation, footprint: ReadSetMatcher, writes: Writes, detach: EntityId
+    evaluation: Evaluation, matcher: ReadSetMatcher, writes: Writes, detach: EntityId
 ) -> bool:
-    if detach and _has_edge_of(evaluation, footprint.read_set, detach):
+    if detach and _has_edge_of(evaluation, matcher.read_set, detach):
         return True
-    return footprint.is_touched_by_any(writes, evaluation.record)
+    return matcher.is_touched_by_any(writes, evaluation.record)
 
 
 def _has_edge_of(evaluation: Evaluation, read_set: ReadSet, vertex: EntityId) -> bool:

@@ -39,6 +39,7 @@ from cluster_core.errors import (
     NoLeader,
     OutcomeUnknown,
 )
+from cluster_core.graph.evaluation.footprint import ReadScope
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.entities import Entity
 from cluster_core.graph.model.records import decode_record, edge_ends, is_named
@@ -392,6 +393,7 @@ class Reads:
         timestamp: Timestamp,
         names: Collection[Name] | None,
         *,
+        scope: ReadScope | None = None,
         skip_detach_locks: bool = False,
     ) -> None:
         replica = self._router.replicas.get(group_of(partition))
@@ -399,7 +401,7 @@ class Reads:
             raise self._no_replica(partition)
         undecided = replica.intents.undecided
         while (
-            intent := undecided(timestamp, names, skip_detach_locks=skip_detach_locks)
+            intent := undecided(timestamp, names, scope=scope, skip_detach_locks=skip_detach_locks)
         ) is not None:
             commit = await self._block(replica.intents.decided(intent.transaction))
             if commit > timestamp:

@@ -34,7 +34,7 @@ from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.indexes.constraints import Constraints
 from cluster_core.graph.indexes.definitions import IndexDefinition, Indexes
 from cluster_core.graph.indexes.unique import UniqueIndexes, UniqueKey, lock_of
-from cluster_core.graph.model.records import edge_ends
+from cluster_core.graph.model.records import EDGE, VERTEX, edge_ends
 from cluster_core.graph.model.values import Value
 from cluster_core.storage import keys
 
@@ -65,6 +65,7 @@ __all__ = [
     "View",
     "WriteSet",
     "between_lock",
+    "changed_labels",
     "decode_change",
     "encode_change",
     "guards_of",
@@ -470,6 +471,7 @@ class _StoredChange(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 _OPERATIONS: Final[tuple[OperationName, ...]] = get_args(OperationName)
+_KINDS: Final = [EDGE if name.endswith("edge") else VERTEX for name in _OPERATIONS]
 _encode_stored_change: Final = msgspec.msgpack.Encoder().encode
 _decode_stored_change: Final = msgspec.msgpack.Decoder(_StoredChange).decode
 
@@ -493,6 +495,12 @@ def decode_change(entity: EntityId, value: bytes) -> Change:
     op, digest = _OPERATIONS[stored.op], entity + stored.digest_rest
     version = None if op.startswith("delete") else stored.version or digest
     return Change(op, digest, version, stored.labels, stored.before)
+
+
+def changed_labels(values: Iterable[bytes]) -> set[tuple[int, tuple[str, ...], tuple[str, ...]]]:
+    """Return the distinct (kind, labels before, labels after) among values of CHANGE keys."""
+    changes = map(_decode_stored_change, values)
+    return {(_KINDS[change.op], change.before, change.labels) for change in changes}
 
 
 class Answer(msgspec.Struct, array_like=True, frozen=True, gc=False):

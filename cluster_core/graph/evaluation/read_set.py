@@ -114,14 +114,18 @@ class ReadSetMatcher:
     def is_touched_by_any(
         self, writes: Sequence[tuple[bytes, bytes]], before: Callable[[bytes], bytes]
     ) -> bool:
-        """Apply :meth:`is_touched` to ``writes``. Set operations decide the usual cases."""
+        """Apply :meth:`is_touched` to ``writes``."""
         if not self.read_set.sieves:
-            if not self._entries.isdisjoint(map(_key_of, writes)):
-                return True
-            vertices = map(_vertex_prefix, map(_key_of, writes))
-            if not self._lists or self._vertices.isdisjoint(vertices):
-                return False
+            return self.has_any_key(writes)
         return any(self.is_touched(user_key, value, before) for user_key, value in writes)
+
+    def has_any_key(self, writes: Sequence[tuple[bytes, bytes]]) -> bool:
+        """Return True if ``writes`` touch an entry or a list. Set operations usually decide."""
+        if self._entries and not self._entries.isdisjoint(map(_key_of, writes)):
+            return True
+        if not self._lists or self._vertices.isdisjoint(map(_vertex_prefix, map(_key_of, writes))):
+            return False
+        return any(key[2] in _ADJACENCY and self._is_listed(key) for key, _ in writes)
 
     def is_touched(self, user_key: bytes, value: bytes, before: Callable[[bytes], bytes]) -> bool:
         """Return True if this write would have changed what was read.
@@ -129,17 +133,20 @@ class ReadSetMatcher:
         ``before(user_key)`` returns the record that the write replaces, or ``b""``.
         """
         if user_key[2] in _ADJACENCY:
-            lists = self._lists
-            return (
-                user_key[: keys.ADJACENCY_PREFIX] in lists
-                or user_key[: -2 * ID_BYTES] in lists
-                or user_key[:-ID_BYTES] in lists
-            )
+            return self._is_listed(user_key)
         if user_key in self._entries:
             return True
         if not self.read_set.sieves or not keys.is_entity(user_key):
             return False
         return self._matches_predicate(value) or self._matches_predicate(before(user_key))
+
+    def _is_listed(self, user_key: bytes) -> bool:
+        lists = self._lists
+        return (
+            user_key[: keys.ADJACENCY_PREFIX] in lists
+            or user_key[: -2 * ID_BYTES] in lists
+            or user_key[:-ID_BYTES] in lists
+        )
 
     def _matches_predicate(self, record: bytes) -> bool:
         return any(sieve.passes(record) for sieve in self.read_set.sieves)

@@ -27,6 +27,7 @@ from cluster_core.common.types import (
     partition_of,
 )
 from cluster_core.errors import HistoryCollected
+from cluster_core.graph.evaluation.footprint import ReadScope
 from cluster_core.graph.indexes.definitions import (
     PRESENT,
     IndexDefinition,
@@ -145,6 +146,7 @@ class QueryNode:
         timestamp: Timestamp,
         names: Collection[Name] | None,
         *,
+        scope: ReadScope | None = None,
         skip_detach_locks: bool = False,
     ) -> None:
         assert self.serving_node(partition) == self.node_id

@@ -34,3 +34,12 @@ def test_a_read_finds_the_intent_on_its_entity(width: int) -> None:
         assert index.undecided(10, names).transaction == intent.transaction
         index.remove(intent.transaction, 0)
         assert index.undecided(10, names) is None
+
+
+@pytest.mark.parametrize("width", [1, WIDE_LOCKS_MIN])
+def test_a_record_read_waits_only_for_locks_above_shared(width: int) -> None:
+    index, changed, ends = IntentIndex(), b"changed!", [b"%8d" % n for n in range(width)]
+    locks = [(changed, LockKind.WRITE), *((end, LockKind.SHARED) for end in (changed, *ends))]
+    index.add(decode_stored_intent(encode_intent(Intent(b"t", 1, 10, 1, locks, [], [], []))), 0.0)
+    assert index.undecided(10, ends) is None
+    assert index.undecided(10, [*ends, changed]).transaction == b"t"
