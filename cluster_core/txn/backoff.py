@@ -10,6 +10,7 @@ import asyncio
 from typing import Final
 
 from cluster_core.common.ports import Random
+from cluster_core.common.scheduler import lose_priority
 
 __all__ = ["PAUSE_S", "PAUSE_S_MAX", "Backoff"]
 
@@ -31,6 +32,7 @@ class Backoff:
 
     async def pause(self, released: asyncio.Future[None] | None) -> bool:
         """Wait for ``released`` if given, else for a random pause. Return False at the deadline."""
+        lose_priority()
         clock = asyncio.get_running_loop().time
         remaining = max(0.0, self._deadline - clock())
         if released is None:

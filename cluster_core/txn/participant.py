@@ -18,6 +18,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduler import lose_priority
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, NoLeader, RetryError
@@ -143,6 +144,7 @@ async def unblocked(
     blocked: dict[_Blocked, asyncio.Future[None]], deadline: float
 ) -> list[_Blocked]:
     """Wait briefly for the release of locks, and return the keys whose lock was released."""
+    lose_priority()
     patience_s = max(0.0, min(LOCK_WAIT_S, deadline - asyncio.get_running_loop().time()))
     released, held = await asyncio.wait(blocked.values(), timeout=patience_s)
     for future in held:

@@ -41,6 +41,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import left_ms, part_way, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
+from cluster_core.common.scheduler import lose_priority
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.common.versions import SINGLE_PREPARE_RESPONSE
 from cluster_core.errors import (
@@ -316,6 +317,7 @@ class TwoPhaseCommit:
                 if not (error.extra.get("may_wait") and left_ms(patience) > 1000 * REVALIDATE_S):
                     transaction.fail(error)
                     return
+            lose_priority()
             await asyncio.sleep(REVALIDATE_S)
 
     # 2. Commit.

@@ -18,6 +18,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
 from cluster_core.common.hlc import HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduler import lose_priority
 from cluster_core.common.types import (
     FIRST_PARTITION_GROUP,
     Digest,
@@ -59,6 +60,9 @@ log = logging.getLogger("kotoba.reads")
 
 ELSEWHERE_S: Final = 0.3
 """The timeout of a forwarded point read: a little over two intercontinental round trips."""
+
+SMALL_INTENT_BYTES: Final = 1_024
+"""A larger intent is probably one partition's share of a batch, which is long work."""
 
 _TRANSIENT: Final = (NoLeader, OutcomeUnknown, ClockCeiling)
 """Transient errors, after which obtaining a read point is retried."""
@@ -403,6 +407,8 @@ class Reads:
         while (
             intent := undecided(timestamp, names, scope=scope, skip_detach_locks=skip_detach_locks)
         ) is not None:
+            if intent.detach or intent.written_bytes > SMALL_INTENT_BYTES:
+                lose_priority()
             commit = await self._block(replica.intents.decided(intent.transaction))
             if commit > timestamp:
                 raise ReadAgain(commit)
