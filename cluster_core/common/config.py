@@ -297,7 +297,7 @@ class LimitConfig:
     """Maximum changes of one partition since the snapshot of a Cypher transaction that searches the
     graph and writes. They are checked in one step, at up to 10 µs each."""
     segment_parts_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
-    """Changes that a partition prepares in one step of a large Cypher transaction."""
+    """Maximum changes that a partition prepares in one step of a large Cypher transaction."""
     segment_bytes_max: int = _setting(1 << 20, Subject.TRANSACTIONS, ge=1_024, le=4 << 20)
     """Bytes of changes after which such a step ends."""
     detach_edges_max: int = _setting(2_000_000, Subject.TRANSACTIONS, le=100_000_000)

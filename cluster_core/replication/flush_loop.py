@@ -57,8 +57,8 @@ CEILING_KEY: Final = keys.NODE_SCOPE + b"clock-ceiling"
 SYNCS_MEASURED: Final = 32
 """The number of recent syncs whose duration is kept. A median needs a quarter of them."""
 
-APPLY_BYTES_PER_FLUSH: Final = 512 << 10
-"""After applying this much, about 7,000 keys or 20 ms, the other partitions apply in later flushes.
+APPLY_BYTES_PER_FLUSH: Final = 96 << 10
+"""After applying this much, about 1,300 keys or 4 ms, the other partitions apply in later flushes.
 Their messages and log writes do not wait, so heartbeats stay on time behind a large transaction.
 """
 

@@ -35,7 +35,7 @@ WIDE_LOCKS_MIN: Final = 8
 """An intent with this many locks is *wide*: they are kept together, and not indexed by entity."""
 WIDE_HOLDERS_MAX: Final = 16
 """Every lookup visits all wide intents of its partition, so further ones are indexed after all."""
-ALWAYS_WIDE_LOCKS: Final = 1_000
+ALWAYS_WIDE_LOCKS: Final = 250
 """Except those with this many locks: a new leader may have hundreds of segments to index."""
 EAGER_FOOTPRINT_BYTES: Final = 16 << 10
 """The footprint of a larger intent is derived at once, since one read may meet thousands."""

@@ -62,6 +62,9 @@ from cluster_core.txn.unlocked_reads import UnlockedReads
 
 __all__ = ["UNLOCKED_ATTEMPTS", "AtomicExecutor"]
 
+OPERATIONS_AT_ONCE: Final = 1_000
+"""A statement with more operations is decomposed in advance, over several turns."""
+
 LOOKS_AT_ONCE: Final = 8
 """Partitions queried concurrently to decompose a large statement, at a few milliseconds each."""
 
@@ -163,7 +166,7 @@ class AtomicExecutor:
         if item.write_sets:
             return lambda: [(0, partition, part) for partition, part in item.write_sets]
         partitions, home = self._partitions, group_of(item.partition)
-        is_large = len(item.operations) > PARTS_PER_TURN or any(one.detached for one in looks)
+        is_large = len(item.operations) > OPERATIONS_AT_ONCE or any(one.detached for one in looks)
         if item.answer is not None and is_large:
             return await self._decompose_in_pauses(item, looks, deadline)
         shown = await self._look([want for want in looks if want.group != home], deadline)

@@ -18,7 +18,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.scheduler import lose_priority
+from cluster_core.common.scheduler import give_way, lose_priority, scheduler
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, NoLeader, RetryError
@@ -93,10 +93,14 @@ LOCK_WAIT_S: Final = 0.05
 request share one response, so a long wait would delay or even block the others.
 """
 
-PARTS_PER_TURN: Final = 1_000
+PARTS_PER_TURN: Final = 250
 """Parts evaluated between yields, at about 10 µs each. The parts of one group are never split."""
 
-RESOLUTIONS_IN_FLIGHT: Final = 2
+RESOLVED_WRITES_PER_TURN: Final = 750
+APPLY_S_PER_WRITE: Final = 4e-6
+"""Apply cannot give way, so the proposer of a resolution does, and accounts for its time."""
+
+RESOLUTIONS_IN_FLIGHT: Final = 4
 """Segments whose resolution this server has proposed and not yet applied."""
 
 FIND_LEADER_S: Final = 0.5
@@ -316,6 +320,7 @@ class Participant:
         self._clock = clock
         self._config = config
         self._resolving = asyncio.Semaphore(RESOLUTIONS_IN_FLIGHT)
+        self._pacing = asyncio.Lock()
         router.rpc.handle("txn.prepare", self._serve_prepare)
         router.rpc.handle("txn.resolve", self._serve_resolve)
         router.rpc.serve(CHECK, self._serve_check)
@@ -478,8 +483,39 @@ class Participant:
                 )
                 unresolved.add(group)
 
-        await concurrently([resolve_in(group) for group in by_group])
+        async def resolve_paced(groups: list[GroupId]) -> None:
+            await self._pace()
+            await concurrently([resolve_in(group) for group in groups])
+
+        if len(by_group) > 1 and len(steps := self._in_steps(by_group)) > 1:
+            await concurrently([resolve_paced(groups) for groups in steps])
+        else:
+            await concurrently([resolve_in(group) for group in by_group])
         return unresolved
+
+    def _in_steps(
+        self, by_group: dict[GroupId, list[tuple[bytes, Timestamp, Timestamp]]]
+    ) -> list[list[GroupId]]:
+        """Cut the groups into lists whose intents take about one slice to apply."""
+        steps: list[list[GroupId]] = []
+        room = 0
+        for group, decided in by_group.items():
+            if room <= 0:
+                steps.append([])
+                room = RESOLVED_WRITES_PER_TURN
+            steps[-1].append(group)
+            if (replica := self._router.replicas.get(group)) and replica.evaluation:
+                for transaction, _, commit in decided:
+                    if commit and (intent := replica.evaluation.intent(transaction)):
+                        room -= len(intent.writes)
+        return steps
+
+    async def _pace(self) -> None:
+        """Wait for the turn to propose one slice of resolutions."""
+        lose_priority()
+        async with self._pacing:
+            await give_way()
+            scheduler().earn(RESOLVED_WRITES_PER_TURN * APPLY_S_PER_WRITE)
 
     async def _resolve_group(
         self, group: GroupId, decided: list[tuple[bytes, Timestamp, Timestamp]], deadline: float
@@ -532,6 +568,7 @@ class Participant:
         key = outcome_key(group, transaction)
         while True:
             async with self._resolving:
+                await self._pace()
                 replica, evaluation = self._router.leading(group)
                 segments = evaluation.segments.of(transaction)
                 stored = evaluation.plain(key)

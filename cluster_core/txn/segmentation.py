@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
@@ -13,6 +13,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Partition
 from cluster_core.graph.evaluation.parts import Part, WriteSet
 from cluster_core.graph.evaluation.read_set import ReadSet
+from cluster_core.graph.evaluation.write_set_builder import ENTITIES_MAX
 from cluster_core.graph.model.values import encode_message
 from cluster_core.txn.items import TransactionItem
 
@@ -25,6 +26,13 @@ READS_PER_PART: Final = 4
 PARTITION_SEGMENTS_MAX: Final = 3
 TOTAL_SEGMENTS_MAX: Final = 32
 TOTAL_BYTE_SEGMENTS_MAX: Final = 8
+
+SHORT_SEGMENT_DIVISOR: Final = 4
+"""A short segment has this part of the limits, which by default takes about 3 ms."""
+SHORT_SEGMENTS_MAX: Final = 64
+"""Segments grow towards the limits rather than exceed this number in a partition. Each costs a
+round of consensus, and every lock check there visits it.
+"""
 
 
 def needs_segments(item: TransactionItem, limits: LimitConfig) -> bool:
@@ -54,24 +62,36 @@ def segmented(item: TransactionItem, limits: LimitConfig) -> TransactionItem:
     The degrees of deleted vertices are not checked, which could take seconds. The read set covers
     their adjacency lists, and is locked in all partitions before the first write is prepared.
     """
-    size = READS_PER_PART * limits.segment_parts_max
-    read_set = [(home, one) for home, whole in item.read_set for one in _cut(whole, size)]
+    read_set = [(home, one) for home, whole in item.read_set for one in _cut(whole, limits)]
     write_sets = [(home, replace(one, degrees=[])) for home, one in item.write_sets]
     return replace(item, read_set=read_set, write_sets=write_sets, segmented=True)
 
 
-def _cut(read_set: ReadSet, size: int) -> Iterator[ReadSet]:
+def _segment_parts(share: int, limits: LimitConfig) -> int:
+    """Return the size of a segment in a partition that has ``share`` parts to prepare."""
+    short = max(limits.segment_parts_max // SHORT_SEGMENT_DIVISOR, ENTITIES_MAX)
+    return min(max(short, share // SHORT_SEGMENTS_MAX), limits.segment_parts_max)
+
+
+def _cut(read_set: ReadSet, limits: LimitConfig) -> Iterator[ReadSet]:
     entries, lists = read_set.entries, read_set.lists
-    for at in range(0, max(len(entries), len(lists), 1), size):
+    reads = max(len(entries), len(lists), 1)
+    size = READS_PER_PART * _segment_parts(reads // READS_PER_PART, limits)
+    for at in range(0, reads, size):
         piece = ReadSet(read_set.since, [], [], [] if at else read_set.sieves)
         piece.entries.extend(entries[at : at + size])  # the constructor would validate each key
         piece.lists.extend(lists[at : at + size])
         yield piece
 
 
-def segments_of(parts: Iterable[Part], limits: LimitConfig) -> Iterator[list[Part]]:
+def segments_of(parts: Sequence[Part], limits: LimitConfig) -> Iterator[list[Part]]:
     """Group write sets into segments. Any other part is a segment of its own."""
-    bytes_max = min(limits.segment_bytes_max, limits.transaction_bytes_max)
+    share = sum(part.weight for part in parts if isinstance(part, WriteSet))
+    parts_max = _segment_parts(share, limits)
+    bytes_max = min(
+        limits.segment_bytes_max * parts_max // limits.segment_parts_max,
+        limits.transaction_bytes_max,
+    )
     segment: list[Part] = []
     weight = size = 0
     for part in parts:
@@ -80,7 +100,7 @@ def segments_of(parts: Iterable[Part], limits: LimitConfig) -> Iterator[list[Par
             continue
         part_size = len(encode_message(part))
         weight, size = weight + part.weight, size + part_size
-        if segment and (weight > limits.segment_parts_max or size > bytes_max):
+        if segment and (weight > parts_max or size > bytes_max):
             yield segment
             segment, weight, size = [], part.weight, part_size
         segment.append(part)

@@ -24,7 +24,7 @@ import msgspec
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduler import give_way, lose_priority
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import (
     Conflict,
@@ -48,7 +48,7 @@ from cluster_core.txn.segmentation import segments_of
 
 __all__ = ["SegmentedPrepare"]
 
-SEGMENTS_IN_FLIGHT: Final = 6
+SEGMENTS_IN_FLIGHT: Final = 12
 """Segments of one transaction that are sent and not yet applied."""
 
 YOUNGER_WAIT_S: Final = 0.5
@@ -146,6 +146,7 @@ class SegmentedPrepare:
         await self._prepare_here(request.item, in_ms(request.timeout_ms))
 
     async def _prepare_here(self, item: PrepareItem, deadline: float) -> None:
+        lose_priority()
         patience = min(deadline, within(YOUNGER_WAIT_S))
         while True:
             async with self._turn:
