@@ -40,6 +40,8 @@ ALWAYS_WIDE_LOCKS: Final = 250
 EAGER_FOOTPRINT_BYTES: Final = 16 << 10
 """The footprint of a larger intent is derived at once, since one read may meet thousands."""
 
+_CHANGE_BYTES: Final = 48
+"""The typical size of a change in an intent."""
 _SHARED: Final = LockKind.SHARED.value
 _NONE: Final = msgspec.Raw(msgspec.msgpack.encode(None))
 _EMPTY: Final = msgspec.Raw(msgspec.msgpack.encode([]))
@@ -103,6 +105,10 @@ class StoredIntent(msgspec.Struct, array_like=True, gc=False):
     @property
     def written_bytes(self) -> int:
         return len(self.writes) + len(self.pointers) + len(self.changes)
+
+    @property
+    def estimated_changes(self) -> int:
+        return round(len(self.changes) / _CHANGE_BYTES)
 
     def locked(self) -> dict[EntityId, bool]:
         """The locked entities, each with True if its record may change."""

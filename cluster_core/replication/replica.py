@@ -56,6 +56,7 @@ Room = Literal["enough", "elsewhere", "nowhere"]
 exhausted on a majority of the voters.
 """
 
+_CHANGE: Final = keys.CHANGE[0]
 _RECORD: Final = keys.RECORD[0]
 
 _PLACEMENTS: Final = (keys.table_prefix(META_GROUP, keys.PLACEMENT), keys.DATABASE_ROWS)
@@ -106,6 +107,8 @@ class Replica:
     tables_applied: int = 0
     bytes_applied: int = 0
     """The size of the applied commands, and of the intents that they committed."""
+    changes_applied: int = 0
+    """An estimate of the entries that they added to the change log."""
 
     _awaited_index: int = 0
 
@@ -603,6 +606,8 @@ class Replica:
         for at, key in enumerate(written):
             if key[2] == _RECORD:
                 self.records[key] = values[at]
+            elif key[2] == _CHANGE:
+                self.changes_applied += 1
         if written[0] == self._mode_key:
             self._enter(batch, decode_mode(values[0]))
 
@@ -627,6 +632,7 @@ class Replica:
         written, values = intent.committed(self.group, commit)
         self._record_cache.forget(self.group, written)
         self.bytes_applied += intent.written_bytes
+        self.changes_applied += intent.estimated_changes
         batch.put_all(DATA, written, values)
 
     def _index_intents(self, command: Command) -> None:

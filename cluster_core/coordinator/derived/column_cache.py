@@ -44,10 +44,11 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduler import Request, give_way, lose_priority
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import NodeId, Partition, Timestamp
+from cluster_core.coordinator.derived.backlog import Backlog
 from cluster_core.coordinator.derived.gathers import GatherClient, GatherServer
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.coordinator.derived.version_arrays import versions_in, visible_in
@@ -81,6 +82,11 @@ SAVE_DERIVED_S: Final = 5.0
 RARE_LOOK_S: Final = 5.0
 IDLE_S: Final = 60.0
 """A cache that has not been read for this long is idle."""
+RECENT_S: Final = 10.0
+"""A cache that was read so recently is advanced in the background once it is far behind."""
+FAR_BEHIND_S: Final = 0.02
+SHORT_ADVANCE_S: Final = 0.005
+"""An advance that is expected to take longer is long work, and so is waiting for it."""
 TAIL_SHARE: Final = 2
 TAIL_BYTES_MIN: Final = 4 << 20
 """The tail may take the budget divided by the share, or at least this. It is compacted at half."""
@@ -151,6 +157,7 @@ class ColumnCache:
     ) -> None:
         self.sharding: Final = sharding
         self.gathers: Final = GatherServer(source, self._for_gather, metrics)
+        self.backlog: Final = Backlog(router)
         self._database = database
         self._source = source
         self._queries = queries
@@ -173,6 +180,8 @@ class ColumnCache:
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._advance_began = 0.0
+        self._progress = 0
+        """The number of pages that advances have read, and of slices that they have appended."""
         self._leaders_until = 0.0
         self._deriving: asyncio.Task[None] | None = None
         self._saved_at = 0.0
@@ -227,10 +236,15 @@ class ColumnCache:
         self._budget.trim()
         self._budget.pool.remove(self._budget)
 
-    async def at(self, point: ReadPoint, patience_s: float) -> Generation | None:
-        """Return a generation that serves ``point``, or None if there is none in time."""
+    async def at(
+        self, point: ReadPoint, patience_s: float, limit_s: float = 0.0
+    ) -> Generation | None:
+        """Return a generation that serves ``point``, or None if there is none in time.
+
+        The patience is renewed while an advance progresses, up to ``limit_s`` in all.
+        """
         self._note_read()
-        generation = None if point.skip_intents else await self._reach(point, patience_s)
+        generation = None if point.skip_intents else await self._reach(point, patience_s, limit_s)
         self._metrics.hits += generation is not None
         self._metrics.misses += generation is None
         return self._in_use(generation)
@@ -298,9 +312,11 @@ class ColumnCache:
             self._budget.build_bytes = 0
             self._budget.trim()
 
-    async def _reach(self, point: ReadPoint, patience_s: float) -> Generation | None:
+    async def _reach(
+        self, point: ReadPoint, patience_s: float, limit_s: float = 0.0
+    ) -> Generation | None:
         loop = asyncio.get_running_loop()
-        deadline, has_built = loop.time() + patience_s, False
+        deadline, limit, has_built = loop.time() + patience_s, loop.time() + limit_s, False
         while not self._is_closed:
             current = self._valid()
             if current is None:
@@ -309,6 +325,7 @@ class ColumnCache:
                 until = max(deadline, self._build_began + SMALL_BUILD_S)
                 if self._build_ends > until:
                     return None
+                lose_priority()
                 await asyncio.wait([building], timeout=max(until - loop.time(), 0))
                 has_built = True
                 continue
@@ -317,14 +334,36 @@ class ColumnCache:
                 return generation if self._has_history(generation, point) else None
             if self._advancing is None and not current.cursor.stale(point):
                 generation.watermark, current.point = point.timestamp, point
+                self.backlog.cached = self.backlog.applied()
                 return generation
             advancing = self._advancing or self._start_advancing(current, point)
-            await asyncio.wait([advancing], timeout=max(deadline - loop.time(), 0))
+            deadline = await self._wait_for(advancing, point, deadline, patience_s, limit)
             if not advancing.done() or advancing.cancelled() or advancing.exception():
                 return None
             if not advancing.result() and self._current is current:
                 return None
         return None
+
+    async def _wait_for(
+        self,
+        advancing: asyncio.Task[bool],
+        point: ReadPoint,
+        deadline: float,
+        patience_s: float,
+        limit: float,
+    ) -> float:
+        """Wait until ``deadline``, which progress extends up to ``limit``. Return the last one."""
+        now = asyncio.get_running_loop().time
+        if patience_s and self.backlog.expected_s(point) > SHORT_ADVANCE_S:
+            lose_priority()
+        while True:
+            progress = self._progress
+            await asyncio.wait([advancing], timeout=max(deadline - now(), 0))
+            if progress == self._progress or deadline >= limit:
+                return deadline
+            deadline = min(now() + patience_s, limit)
+            if advancing.done():
+                return deadline
 
     def _valid(self) -> _Current | None:
         """Return the current generation, unless it is damaged or rule 3 drops it."""
@@ -374,8 +413,14 @@ class ColumnCache:
 
     async def _advanced(self, current: _Current, point: ReadPoint) -> bool:
         """Return True if the generation has reached ``point``."""
+        applied = self.backlog.applied()
         try:
-            await self._advance(current, point)
+            with Request(self._database):  # its slices must not demote the statement that began it
+                if self.backlog.expected_s(point) > SHORT_ADVANCE_S:
+                    lose_priority()
+                    await give_way()
+                await self._advance(current, point)
+            self.backlog.cached = applied
         except BaseException as error:
             is_stale = isinstance(error, _Superseded | HistoryCollected)
             if self._current is current and is_stale:
@@ -399,14 +444,21 @@ class ColumnCache:
                 await view.hold_vertices()
             async for some in in_slices(edges, _TYPES_PER_TURN):
                 await view.hold_edges(split_edge(version.record)[0] for version in some)
-            await _apply(generation.change_vertex, vertices)
-            await _apply(generation.change_edge, edges)
+            await self._apply(generation.change_vertex, vertices)
+            await self._apply(generation.change_edge, edges)
             generation.complete(point.timestamp)
         current.point, current.cursor.states = point, states
         current.is_full = (
             2 * generation.tail_rows > generation.tail_capacity
             or 2 * generation.tail_bytes > self._tail_bytes_max
         )
+
+    async def _apply(self, change: Callable[[Version], None], versions: list[Version]) -> None:
+        """Append versions. Readers ignore them until the watermark moves, so this may yield."""
+        async for some in in_slices(versions, _CHANGES_PER_TURN):
+            self._progress += 1
+            for version in some:
+                change(version)
 
     @property
     def _tail_bytes_max(self) -> int:
@@ -427,6 +479,7 @@ class ColumnCache:
             )
             async with aclosing(pages):
                 async for page in pages:
+                    self._progress += 1
                     for version in versions_in(page):
                         is_vertex = record_kind(version.record) == VERTEX
                         (vertices if is_vertex else edges).append(version)
@@ -510,20 +563,25 @@ class ColumnCache:
         now = asyncio.get_running_loop().time()
         if is_due := now >= self._refreshed_at + SAVE_S:
             self._refreshed_at = now
-            with suppress(KotobaError):
-                point = await self._now()
-                is_behind = point.timestamp > current.generation.watermark
-                if is_behind and self._valid() is current and self._advancing is None:
-                    await asyncio.wait([self._start_advancing(current, point)])
+            await self._catch_up(current)
             if await current.generation.file.is_removed() and self._valid() is current:
                 log.warning("the file of the column cache was deleted; it is written again")
                 self.build(current.point)
+        elif now < self._read_at + RECENT_S and self.backlog.committed_s() > FAR_BEHIND_S:
+            await self._catch_up(current)
         with suppress(KotobaError):
             if self._is_resharding_due(current.generation, now):
                 self.build(await self._now())
         has_grown = current.generation.file.end != current.saved_end
         if is_due or (has_grown and now >= self._saved_at + SAVE_DERIVED_S):
             await self._save(current)
+
+    async def _catch_up(self, current: _Current) -> None:
+        with suppress(KotobaError):
+            point = await self._now()
+            is_behind = point.timestamp > current.generation.watermark
+            if is_behind and self._valid() is current and self._advancing is None:
+                await asyncio.wait([self._start_advancing(current, point)])
 
     def _is_resharding_due(self, generation: Generation, now: float) -> bool:
         """Replicas move one at a time, so wait until the wanted partitions stop changing."""
@@ -579,7 +637,9 @@ class ColumnCache:
         loop, current = asyncio.get_running_loop(), None
         try:
             await self._sweep()
+            applied = self.backlog.applied()
             current = await self._next(point)
+            self.backlog.cached = applied
             self._files.adopt_draft()
             self._budget.build_bytes = 0
             self._replace(current)
@@ -751,10 +811,3 @@ def _continues(point: ReadPoint, watermark: Timestamp, applied: dict[Partition, 
         and point.applied.keys() == applied.keys()
         and all(point.applied[partition] >= index for partition, index in applied.items())
     )
-
-
-async def _apply(change: Callable[[Version], None], versions: list[Version]) -> None:
-    """Append versions. Readers ignore them until the watermark moves, so this may yield."""
-    async for some in in_slices(versions, _CHANGES_PER_TURN):
-        for version in some:
-            change(version)

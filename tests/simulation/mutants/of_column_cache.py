@@ -105,9 +105,9 @@ def caches_without_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     """The cache serves a read that skips intents."""
     reach = ColumnCache._reach
 
-    async def counted(self: ColumnCache, *asked: Any) -> Generation | None:
+    async def counted(self: ColumnCache, *asked: Any, **how: Any) -> Generation | None:
         self._metrics.hits += 1
-        return await reach(self, *asked)
+        return await reach(self, *asked, **how)
 
     patch.setattr(ColumnCache, "at", counted)
 

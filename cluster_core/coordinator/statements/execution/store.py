@@ -79,6 +79,7 @@ from cluster_core.files.files import CsvChunk, CsvFormat
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import properties_work
+from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.plan import Direction, OrderBy
 
 __all__ = ["InnerTransaction", "SnapshotStore"]
@@ -106,6 +107,15 @@ PATIENCE_S_MIN: Final = 0.05
 """A statement waits for the cache as long as it would take without it, and at least until an
 advance has run this long. On a busy server that is normal, and the store would be no faster. An
 advance that takes longer is probably held up by an intent that the store may not need.
+"""
+SHORT_ADVANCE_SHARE: Final = 0.1
+"""That minimum holds only for an advance that is expected to take this part of it. A statement
+does not begin to wait for a longer one that it would give up on.
+"""
+COSTLY_S: Final = 0.02
+COSTLY_PATIENCES: Final = 8
+"""A costly statement waits up to so many times as long for an advance that progresses. On the store
+it would compete with that advance, and large joins take longer there than their cost suggests.
 """
 PATIENCE_SNAPSHOTS: Final = 3
 PATIENCE_S_MAX: Final = 2.0
@@ -239,11 +249,8 @@ class SnapshotStore:
         loop = asyncio.get_running_loop()
         began = loop.time()
         point = await reader.point()
-        slow_s = min(PATIENCE_SNAPSHOTS * (loop.time() - began), PATIENCE_S_MAX)
-        least_s = max(PATIENCE_S_MIN, slow_s) - cache.advancing_s
-        worth_s = min(cost * COST_S, self.cache_wait_s_max)
-        patience_s = min(max(worth_s, least_s), left_ms(reader.deadline) / 2_000)
-        if (generation := await cache.at(point, patience_s)) is None:
+        patience_s, limit_s = self._patience(cost, point, loop.time() - began)
+        if (generation := await cache.at(point, patience_s, limit_s)) is None:
             return None
         gatherer = None if generation.held is None else cache.gatherer(point, names := tuple(names))
         view = GraphView(generation, point.timestamp, names, spend, reader.read_log(), gatherer)
@@ -258,6 +265,20 @@ class SnapshotStore:
             return None
         reader.read_through(view)
         return view
+
+    def _patience(self, cost: float, point: ReadPoint, snapshot_s: float) -> tuple[float, float]:
+        """Return how long to wait for the cache, and how long while its advance progresses."""
+        cache, left_s = self._context.columns, left_ms(self.snapshot_reader.deadline) / 2_000
+        slow_s = min(PATIENCE_SNAPSHOTS * snapshot_s, PATIENCE_S_MAX)
+        worth_s = limit_s = min(cost * COST_S, self.cache_wait_s_max)
+        if worth_s >= COSTLY_S:
+            limit_s = min(COSTLY_PATIENCES * worth_s, self.cache_wait_s_max)
+        expected_s = 0.0 if cache.latest is None else cache.backlog.expected_s(point)
+        if expected_s <= SHORT_ADVANCE_SHARE * PATIENCE_S_MIN:
+            slow_s = max(slow_s, PATIENCE_S_MIN)
+        elif expected_s > max(limit_s, slow_s):
+            return 0.0, 0.0
+        return min(max(worth_s, slow_s - cache.advancing_s), left_s), min(limit_s, left_s)
 
     @property
     def partition_count(self) -> int:

@@ -1,0 +1,53 @@
+"""Backlog of the column cache: an estimate of the time that its next advance will take.
+
+It is extrapolated from the local replicas. It decides only who waits for the cache, and never what
+the cache contains.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.replication.router import Router
+from cluster_core.scan.host import ReadPoint
+
+__all__ = ["Backlog"]
+
+CHANGE_S: Final = 25e-6
+"""The time to read one change and append it."""
+UNRESOLVED_WEIGHT: Final = 4
+"""A change in an intent must first be committed and resolved."""
+DETACH_CHANGES: Final = 1_000
+"""The assumed number of edges that a chunked deletion locks in a partition."""
+
+
+class Backlog:
+    """Counts the changes that one database's cache has yet to read."""
+
+    def __init__(self, router: Router) -> None:
+        self._router = router
+        self.cached = 0
+        """The value of :meth:`applied` when the last complete advance began."""
+
+    def applied(self) -> int:
+        return sum([replica.changes_applied for replica in self._router.replicas.values()])
+
+    def committed_s(self) -> float:
+        """The time to read what is in the change log."""
+        return self._seconds(max(self.applied() - self.cached, 0))
+
+    def expected_s(self, point: ReadPoint) -> float:
+        """The time to reach ``point``, including the wait for intents."""
+        unresolved = sum(
+            DETACH_CHANGES if intent.detach else intent.estimated_changes
+            for replica in self._router.replicas.values()
+            if replica.intents
+            for intent in replica.intents.stored()
+            if intent.prepared <= point.timestamp
+        )
+        return self.committed_s() + self._seconds(UNRESOLVED_WEIGHT * unresolved)
+
+    def _seconds(self, changes: int) -> float:
+        return (
+            changes * CHANGE_S * self._router.partitions.count / (len(self._router.replicas) or 1)
+        )
