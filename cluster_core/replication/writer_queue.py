@@ -17,6 +17,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from cluster_core.common.scheduler import lose_priority
+
 __all__ = ["LEASE_S", "WriterQueue"]
 
 LEASE_S: Final = 0.25
@@ -49,6 +51,7 @@ class WriterQueue:
         """Wait for the lock, or until the leadership ends. A cancelled waiter is skipped."""
         if self.try_lock(key, owner):
             return
+        lose_priority()
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.held[key].waiters.append((owner, turn))
         try:
