@@ -177,6 +177,10 @@ class Engine(Protocol):
         """Return the bytes that can still be written: free space plus the reserve held."""
         ...
 
+    def request_flush(self) -> None:
+        """Make :meth:`tidy` flush soon even if the store is busy, after many deletions."""
+        ...
+
     def tidy(self) -> None:
         """While the store is idle, flush and compact in the background to reclaim the space of
         deleted data and of the write-ahead log. Cheap enough to call often.

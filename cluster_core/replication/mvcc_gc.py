@@ -69,8 +69,17 @@ STEP_PAIRS: Final = 512
 """Pairs examined per step, which takes a millisecond or two."""
 
 PAUSE_S: Final = 0.02
-"""The pause after a full step. It limits collection to a tenth of a core, or about 25,000 pairs/s.
-The first pass in a new cluster finds nothing, and ends before the first write.
+"""The pause after a full step. Without a backlog, it limits collection to a tenth of a core, or
+about 25,000 pairs/s. The first pass in a new cluster finds nothing, and ends before the first
+write.
+"""
+
+SPEEDUP_MAX: Final = 10
+"""A backlog shortens the pauses by up to this factor, which leaves half a core to other work."""
+
+FLUSH_PAIRS: Final = 20_000
+"""The store is flushed after passes that deleted so many pairs. Until then, scans step over
+RocksDB's own tombstones without yielding, at 0.5 us each.
 """
 
 _PAUSE_MIN: Final = 0.05
@@ -300,6 +309,7 @@ class MvccGarbageCollector:
         self._deadline_s = config.limits.timeout_ms / 1000
         self._done: WeakKeyDictionary[Replica, Timestamp] = WeakKeyDictionary()
         """The GC threshold up to which each replica is fully collected."""
+        self._unflushed_pairs = 0
         self._watch = host.watch()
         self._due: dict[GroupId, Timestamp] = {}
         """The time at which each replica is visited again, even if it stays quiescent."""
@@ -356,7 +366,7 @@ class MvccGarbageCollector:
         """Collect everything below the currently applied GC threshold."""
         if replica.comparing or self._done.get(replica) == replica.horizon:
             return
-        if replica.horizon <= self._collected(replica.group):
+        if replica.horizon <= (collected := self._collected(replica.group)):
             self._done[replica] = replica.horizon
             return
         collection = GcPass(self._engine, replica.group, replica.horizon)
@@ -366,8 +376,22 @@ class MvccGarbageCollector:
                 return  # a tombstone may arrive before the version that it deletes
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
+                self._note_deleted(collection.collected)
                 return
-            await asyncio.sleep(PAUSE_S * min(1.0, _PAUSE_MIN + collection.looked_at / STEP_PAIRS))
+            share = min(1.0, _PAUSE_MIN + collection.looked_at / STEP_PAIRS)
+            await asyncio.sleep(PAUSE_S * share / self._speedup(collected, replica.horizon))
+
+    def _speedup(self, collected: Timestamp, horizon: Timestamp) -> float:
+        """Grows with the backlog. A collector that keeps up is about one advance behind."""
+        advance = max(self._retention // ADVANCES, int(2 * LOOK_EVERY_S * 1000) << COUNTER_BITS)
+        behind = (horizon - collected) // advance if collected else 0
+        return min(max(1, behind) ** 2, SPEEDUP_MAX)
+
+    def _note_deleted(self, pairs: int) -> None:
+        self._unflushed_pairs += pairs
+        if self._unflushed_pairs >= FLUSH_PAIRS:
+            self._unflushed_pairs = 0
+            self._engine.request_flush()
 
     def _collected(self, group: GroupId) -> Timestamp:
         value = self._engine.get(RAFT, keys.collected(group))

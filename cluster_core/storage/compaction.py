@@ -56,6 +56,7 @@ class IdleCompaction:
 
     def __init__(self, families: Sequence[Rdict]) -> None:
         self.is_ingestion_expected = False
+        self.is_flush_requested = False
         self._families = families
         self._deleted: list[dict[bytes, _Range]] = [{} for _ in families]
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="tidying")
@@ -88,11 +89,15 @@ class IdleCompaction:
             self._work = self._thread.submit(_drop_if_empty, family, ends)
 
     def look(self, now: float, log_bytes: int, room_bytes: int) -> None:
-        """Start a flush and compaction if the server is idle and one is due.
+        """Start a flush and compaction if the server is idle and one is due, or a requested flush.
 
         ``log_bytes`` is the size of the write-ahead log, ``room_bytes`` the disk space available.
         """
         grown, self._log_bytes = log_bytes - self._log_bytes, log_bytes
+        if self.is_flush_requested and not self.is_running and log_bytes <= room_bytes:
+            self.is_flush_requested = False
+            self._work = self._thread.submit(_flush, self._families[DATA])
+            return
         if not 0 <= grown < _QUIET_BYTES or self.is_running:
             return
         if now - self._began_at < max(_PAUSE_S, _PAUSE_FACTOR * self._took_s):
@@ -134,6 +139,11 @@ class IdleCompaction:
                 for begin, end in ranges:
                     self._families[family].compact_range(begin, end, _compact_options())
         self._took_s = monotonic() - began
+
+
+def _flush(family: Rdict) -> None:
+    with suppress(Exception):  # the next write reports a broken or full disk
+        family.flush()
 
 
 def _drop_if_empty(family: Rdict, ends: list[bytes]) -> None:

@@ -253,6 +253,9 @@ class MemoryEngine:
     ) -> tuple[list[bytes], list[bytes]]:
         return leading(self.scan(family, begin, end), size)
 
+    def request_flush(self) -> None:
+        """Do nothing: deletions leave no tombstones in this engine."""
+
     def tidy(self) -> None:
         """Do nothing: deleted keys take no space in this engine."""
 

@@ -380,6 +380,9 @@ class RocksEngine:
     def disk_free_bytes(self) -> int:
         return self._measure()[1]
 
+    def request_flush(self) -> None:
+        self._compaction.is_flush_requested = True
+
     def tidy(self) -> None:
         if self._state != "ok" or self._db is None:
             return

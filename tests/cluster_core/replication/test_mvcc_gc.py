@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.graph.model.records import VERTEX, is_first_version, next_record, record_version
@@ -201,3 +202,11 @@ def test_only_a_long_change_log_gets_a_range_tombstone(monkeypatch, changes, tom
     while collection.step():
         pass
     assert ([key for key, _ in everything(engine)], len(ranges)) == (log[-1:], tombstones)
+
+
+def test_collection_speeds_up_with_its_backlog() -> None:
+    collector = mvcc_gc.MvccGarbageCollector(Mock(), Mock(), Mock(), Mock(), ClusterConfig())
+    advance = collector._retention // mvcc_gc.ADVANCES
+    speedups = [collector._speedup(1, 1 + behind * advance) for behind in (1, 2, 3, 100)]
+    assert speedups == [1, 4, 9, mvcc_gc.SPEEDUP_MAX]
+    assert collector._speedup(0, 100 * advance) == 1, "a first pass has no known backlog"

@@ -91,6 +91,14 @@ def test_a_small_log_may_stay(engine: RocksEngine, store: Path) -> None:
     assert not table_bytes(store)
 
 
+def test_a_requested_flush_does_not_wait_for_idleness(engine: RocksEngine, store: Path) -> None:
+    write(engine, DATA, 2 * MIB)
+    engine.request_flush()
+    engine.tidy()
+    wait(lambda: not engine._compaction.is_running)
+    assert table_bytes(store) > MIB
+
+
 def test_no_compaction_is_started_under_heavy_writes(engine: RocksEngine, store: Path) -> None:
     for _ in range(15):
         write(engine, DATA, 2 * MIB)
