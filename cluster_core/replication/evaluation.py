@@ -37,6 +37,7 @@ from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
 from cluster_core.replication.segments import SegmentIndex, is_segment
 from cluster_core.replication.writer_queue import WriterQueue
 from cluster_core.storage import keys, mvcc
+from cluster_core.storage.dead_spans import DeadSpans
 
 __all__ = ["Draft", "Evaluation", "read_definitions", "read_horizon", "timed_since"]
 
@@ -47,9 +48,6 @@ _TIMED: Final = b"timed"
 
 _key_of: Final = itemgetter(0)
 _ADJACENCY: Final = keys.OUT + keys.IN
-
-PASSED_MAX: Final = 1_000
-"""The number of vertices for which the position after their deleted edges is cached."""
 
 Writes = Sequence[tuple[bytes, bytes]]
 
@@ -63,6 +61,7 @@ class Evaluation:
         group: GroupId,
         intents: list[Intent],
         last_written: Timestamp = keys.TIMESTAMP_MAX,
+        dead_spans: DeadSpans | None = None,
     ) -> None:
         self.group = group
         self.horizon = read_horizon(engine, group)
@@ -83,6 +82,7 @@ class Evaluation:
         self.awaited = False
         """Remote readers are waiting for ``read_floor`` to be committed."""
         self._engine = engine
+        self._dead_spans = dead_spans or DeadSpans(engine)
         self._last_written = last_written
         """No version, applied or in flight, has a later timestamp."""
         self._versions: dict[bytes, tuple[Timestamp, bytes, int]] = {}
@@ -96,8 +96,6 @@ class Evaluation:
         """The digest of the former entity, for each ENTITY tombstone that has replaced another
         version in ``_versions``.
         """
-        self._passed: dict[bytes, bytes] = {}
-        """The start key for scans of a vertex. No live edge, stored or in flight, precedes it."""
         self._plain: dict[bytes, tuple[bytes | None, int]] = {}
         self._intents: dict[bytes, Intent] = {}
         self._footprints: dict[bytes, Footprint] = {}
@@ -185,6 +183,12 @@ class Evaluation:
         """The pairs that are applied, without those in flight."""
         return self._engine.scan(DATA, begin, end)
 
+    def stored_versions(
+        self, begin: bytes, end: bytes, since: Timestamp
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Like :meth:`stored` for an MVCC table, but keys dead ever ``since`` may be left out."""
+        return self._dead_spans.scan(begin, end, since).versions()
+
     def stored_at(self, user_key: bytes, timestamp: Timestamp) -> bytes:
         """The applied value of ``user_key`` at ``timestamp``, or empty if there was none."""
         found = mvcc.read_at(self._engine, user_key, timestamp)
@@ -233,11 +237,10 @@ class Evaluation:
         """Up to ``limit`` live edges of a vertex, whose OUT or IN keys begin with ``prefix``."""
         versions, ahead = self._versions, self._edges_in_flight(prefix)
         live = [one for one in sorted(ahead) if versions[one][1] and one.startswith(prefix)]
-        for user_key, _, _ in self._scan_engine(prefix):
+        for _, visible in self._dead_spans.scan(prefix, keys.after(prefix)).batches():
+            live += [user_key for key, _ in visible if (user_key := key[:-8]) not in ahead]
             if len(live) >= limit:
                 break
-            if user_key not in ahead:
-                live.append(user_key)
         return live[:limit]
 
     def _edges_in_flight(self, prefix: bytes) -> Collection[bytes]:
@@ -247,30 +250,6 @@ class Evaluation:
             self._adjacent = {}
             _index_edges(self._adjacent, self._versions)
         return self._adjacent.get(prefix[: keys.ADJACENCY_PREFIX], ())
-
-    def _scan_engine(self, prefix: bytes) -> Iterator[tuple[bytes, Timestamp, bytes]]:
-        begin = max(prefix, self._passed.get(prefix[: keys.ADJACENCY_PREFIX], b""))
-        return mvcc.scan_newest(self._engine, begin, keys.after(prefix))
-
-    def pass_dead(self, prefix: bytes, most: int) -> bool:
-        """Skip up to ``most`` deleted edges of a vertex, so that later evaluations need not.
-
-        Returns True when there are no more to skip.
-        """
-        begin = reached = self._passed.get(prefix, prefix)
-        passed = 0
-        entries = mvcc.scan_newest(self._engine, begin, keys.after(prefix), dead=True)
-        for user_key, _, value in entries:
-            if value or passed == most:
-                break
-            reached = user_key + keys.ALL_VERSIONS
-            passed += 1
-        ahead = [key for key in self._edges_in_flight(prefix) if self._versions[key][1]]
-        if passed:
-            self._passed[prefix] = min([reached, *ahead])
-            if len(self._passed) > PASSED_MAX:
-                del self._passed[next(iter(self._passed))]
-        return passed < most or bool(ahead)
 
     def plain(self, key: bytes) -> bytes | None:
         """The value of an unversioned key: an idempotency record, transaction record or refusal."""
@@ -352,11 +331,6 @@ class Evaluation:
             versions[user_key] = (timestamp, value, at)
         if self._adjacent is not None:
             _index_edges(self._adjacent, [user_key for user_key, _ in writes])
-        if self._passed:
-            for user_key, value in writes:
-                prefix = user_key[: keys.ADJACENCY_PREFIX]
-                if value and user_key < self._passed.get(prefix, b""):
-                    self._passed[prefix] = user_key
 
     def _remove_versions(self, writes: Writes, at: int) -> None:
         versions, adjacent = self._versions, self._adjacent

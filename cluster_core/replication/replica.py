@@ -274,7 +274,11 @@ class Replica:
         elif self.evaluation is None and raft.committed_in_term and self.applied == raft.last_index:
             self._fail_stale_proposals()
             self.evaluation = Evaluation(
-                self._engine, self.group, self.intents.all(), self.applied_timestamp
+                self._engine,
+                self.group,
+                self.intents.all(),
+                self.applied_timestamp,
+                self._record_cache.dead_spans,
             )
             self._role_waiters.tell(None)
 

@@ -55,7 +55,9 @@ class ReplicaSet(ABC):
         """The replicas that are not quiescent, and those that became so since the last tick."""
         self._watches: list[Watch] = []
         self._scopes: dict[GroupId, Scope] = {}
-        self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max, memory)
+        self.record_cache: Final = RecordCache(
+            engine, config.storage.cache_bytes_max, memory, lambda: clock.latest
+        )
         self._engine, self._clock = engine, clock
         self._config = config
         self._random = random
@@ -147,6 +149,7 @@ class ReplicaSet(ABC):
         self._stop_serving(replica.group)
         self._withdrawn.pop(replica.group, None)
         self._retire(replica)
+        self.record_cache.dead_spans.clear(replica.group)
         replica.members = {}  # so that it sends no more messages
         self._close(replica, NoLeader(f"{self.node_id} has no replica of this partition any more"))
 

@@ -52,7 +52,13 @@ async def run_task_bytes(host: QueryHost, request: bytes) -> bytes:
 
 
 async def run_task(
-    task: Task, host: QueryHost, point: ReadPoint, budget: Budget, hold: Hold | None = None
+    task: Task,
+    host: QueryHost,
+    point: ReadPoint,
+    budget: Budget,
+    hold: Hold | None = None,
+    *,
+    counts_dead: bool = False,
 ) -> Result:
     """Run ``task`` here. Raises ReadAgain, and what the host raises when it cannot serve."""
     partitions = partitions_of(task)
@@ -62,8 +68,9 @@ async def run_task(
         index = point.applied.get(partition)
         if index is not None:
             await host.wait_applied(partition, index)
+    work = TaskContext(host, point, budget, unsettled, hold, counts_dead=counts_dead)
     try:
-        result = await _run(task, TaskContext(host, point, budget, unsettled, hold))
+        result = await _run(task, work)
     except StorageDamaged as error:  # this server is about to give up its replicas
         raise NoLeader(f"the store of {host.node_id} is damaged; retry the request") from error
     if replicas != host.require_histories(partitions, point.timestamp):

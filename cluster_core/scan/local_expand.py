@@ -6,7 +6,6 @@ from bisect import bisect_right
 from struct import Struct
 from typing import Final
 
-from cluster_core.common.ports import DATA
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, group_of
 from cluster_core.graph.evaluation.footprint import ANY_LABEL, ReadScope
 from cluster_core.graph.model.records import EDGE, record_properties
@@ -166,13 +165,14 @@ class _AdjacencyReader:
             begin, end = span_of(prefix, label)
             if target is not None:
                 begin, end = begin + target, begin + target + _ALL_EDGES
-            if after >= end or work.engine.first(DATA, begin, end) is None:
+            if after >= end or work.dead_spans.is_empty(begin, end, work.timestamp):
                 continue  # a point read finds an empty list much faster than a scan
-            for read, visible in work.batches(max(begin, after), end):
+            for read, visible in work.scan(max(begin, after), end).batches():
                 found = [key for key, _ in visible if column.loops or key[-24:-16] != vertex]
                 if not self._take_keys(column, found):
                     return False
-                await work.spend(read)
+                work.note_batch(read, len(visible))
+                await work.yield_if_used_up()
                 if work.exhausted:
                     self._bound = "scanned"
                     return False

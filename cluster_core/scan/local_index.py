@@ -1,9 +1,10 @@
 """Index scans within one partition, on the label index or a property index.
 
 A property index is used only if the partition's own log says that it is complete at the read
-timestamp (``graph/indexes/definitions.py``). This is checked *after* each scan is opened: a dropped
-index loses its entries only after the log entry that drops it, so a scan opened earlier is
-complete. Otherwise :class:`IndexRefused` makes the task fall back to the label index.
+timestamp (``graph/indexes/definitions.py``). This is checked *after* a scan's first batch, and
+after later ones if the replica was written meanwhile: a dropped index loses its entries only after
+the log entry that drops it. If it is unusable, :class:`IndexRefused` makes the task fall back to
+the label index.
 
 The generators never wait. They count what they read and yield often, even empty batches, so that
 the caller can yield to the event loop.
@@ -13,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, groupby
 from typing import Final
 
 from cluster_core.common.ports import DATA
@@ -92,7 +93,7 @@ def partitions_to_scan(task: ScanTask | CountTask, work: TaskContext) -> Iterato
 
     A selective lookup finds nothing in most partitions. A seek shows that much faster than a scan.
     """
-    access, time_slice, first = task.access, work.time_slice, work.engine.first
+    access, time_slice, is_empty = task.access, work.time_slice, work.dead_spans.is_empty
     unsettled = set(work.unsettled)
     for partition in sorted(set(task.partitions)):
         if not access.index or partition in unsettled or time_slice.work >= PAUSE_AFTER:
@@ -101,7 +102,7 @@ def partitions_to_scan(task: ScanTask | CountTask, work: TaskContext) -> Iterato
         _, prefix = _keys_of(partition, access.index, task.kind)
         for begin, end in access.ranges:
             time_slice.work += 1
-            if first(DATA, prefix + begin, prefix + end):
+            if not is_empty(prefix + begin, prefix + end, work.timestamp):
                 yield partition
                 break
         else:
@@ -135,15 +136,22 @@ def _entries(
     access: Access, begin: bytes, end: bytes, partition: int, work: TaskContext
 ) -> Iterator[list[bytes]]:
     """Yield at least one batch, so that the caller can pause between many empty ranges."""
-    batches = work.batches(begin, end)
+    scan = work.scan(begin, end)
+    # A read that skips intents could miss an entry that a commit moves, or find it twice.
+    scan.is_point_in_time = bool(access.index) and work.point.skip_intents
+    batches = scan.batches()
     first = next(batches, (0, []))
     if access.index:
         _require_usable(access, partition, work)
     work.time_slice.work += _SEEK_WORK
     for read, visible in chain([first], batches):
-        work.note(read)
+        if access.index and scan.is_interrupted:
+            _require_usable(access, partition, work)
+        work.note_batch(read, len(visible))
         entries = [key for key, _ in visible]
         yield _with_substring(entries, access.substring) if access.substring else entries
+    if access.index and scan.is_interrupted:
+        _require_usable(access, partition, work)
 
 
 def _with_substring(entries: list[bytes], substring: bytes) -> list[bytes]:
@@ -293,29 +301,43 @@ def _values_backwards(
 ) -> Iterator[tuple[bytes, list[EntityId]]]:
     """Like :func:`values_forwards`, but descending.
 
-    Each value is found by a reverse seek and its ids are read forwards, at 20 µs extra per value.
+    The ids of a value ascend, and so do the scans that learn dead spans. A reverse batch therefore
+    only finds the next window of values, which is then read forwards.
     """
     prefix = keys.values_prefix(group_of(partition), access.index, kind)
     top = keys.after(first[:VALUE_BYTES_MAX]) if first else b""
+    width = 1  # most partitions contribute only their first row to a page
     for begin, end in reversed(access.ranges):
         high = min(end, top) if top else end
         while begin < high:
-            scan = work.engine.scan(DATA, prefix + begin, prefix + high, reverse=True)
-            last = next(scan, None)
-            _require_usable(access, partition, work)
-            work.note(1)
-            if last is None:
+            last = work.dead_spans.last_pairs(prefix + begin, prefix + high, work.timestamp)
+            work.time_slice.work += _SEEK_WORK
+            if not last:
+                _require_usable(access, partition, work)
                 yield b"", []
                 break
-            value = last[0][len(prefix) : -_SUFFIX]
-            whole: list[EntityId] = []
-            low = prefix + value
-            for entries in _entries(access, low, keys.after(low), partition, work):
-                entities = [entry[_ID] for entry in entries]
-                if len(value) < VALUE_BYTES_MAX:
-                    yield value, entities
-                else:
-                    whole += entities
-                    yield value, []
-            yield value, whole
-            high = value
+            if all(value for _, value in last[: 2 * width]):
+                del last[width:]
+            width = 4 * len(last)
+            values = list(dict.fromkeys(_value_in(key) for key, _ in last))
+            values = values[:-1] or values  # the lowest may have any number of further entries
+            window = _entries(access, prefix + values[-1], prefix + high, partition, work)
+            high = values[-1]
+            if len(values) == 1 and len(high) < VALUE_BYTES_MAX:
+                for entries in window:
+                    yield high, list(map(entry_id, entries))
+            else:
+                yield from _reversed_values(window)
+
+
+def _reversed_values(window: Iterator[list[bytes]]) -> Iterator[tuple[bytes, list[EntityId]]]:
+    ids: dict[bytes, list[EntityId]] = {}
+    for entries in window:
+        for value, equal in groupby(entries, _value_in):
+            ids.setdefault(value, []).extend(map(entry_id, equal))
+        yield b"", []
+    yield from reversed(ids.items())
+
+
+def _value_in(entry: bytes) -> bytes:
+    return entry[_VALUE_AT:-_SUFFIX]

@@ -141,8 +141,8 @@ def _entities_by_id(
     if not task.access.label:
         begin = keys.table_prefix(group_of(partition), keys.ENTITY)
         start = begin + after + keys.ALL_VERSIONS if after else begin
-        for read, visible in work.batches(start, keys.after(begin)):
-            work.note(read, weight_of(visible))
+        for read, visible in work.scan(start, keys.after(begin)).batches():
+            work.note_batch(read, len(visible), weight_of(visible))
             yield visible, keys.entity_id(visible[-1][0]) if visible else b""
         return
     burst = min(_BURST_MAX, task.limit + 1)
@@ -159,7 +159,7 @@ def _in_runs(
     """Cut batches that will be decoded. Only the last run of a batch covers its last id."""
     for pairs, last in batches:
         left = len(pairs)
-        for run in work.decoding(pairs) if pairs else (pairs,):
+        for run in work.decoding(pairs):
             left -= len(run)
             yield run, b"" if left else last
 
@@ -197,8 +197,8 @@ def _in_any_order(
 ) -> Iterator[list[tuple[bytes, bytes]]]:
     if not access.label:
         begin = keys.table_prefix(group_of(partition), keys.ENTITY)
-        for read, visible in work.batches(begin, keys.after(begin)):
-            work.note(read, weight_of(visible))
+        for read, visible in work.scan(begin, keys.after(begin)).batches():
+            work.note_batch(read, len(visible), weight_of(visible))
             yield from work.decoding(visible)
         return
     for entries in entry_batches(access, kind, partition, work):

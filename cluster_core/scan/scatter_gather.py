@@ -125,6 +125,9 @@ def flip(direction: Direction) -> Direction:
 class ScatterGather:
     """Dispatches the read tasks of one query, and accounts for their cost."""
 
+    counts_dead = False
+    """True if deleted entries use up the budget of local tasks."""
+
     def __init__(
         self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
     ) -> None:
@@ -235,7 +238,7 @@ class ScatterGather:
         budget = Budget(scanned, bytes_left or self.limits.query_bytes_max)
         if node == self.host.node_id:
             result: Result | Again = await run_task(
-                task, self.host, self.point, budget, self.hold_records
+                task, self.host, self.point, budget, self.hold_records, counts_dead=self.counts_dead
             )
         else:
             result = await self._ask_remote(node, task, budget)

@@ -27,7 +27,8 @@ from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.predicates import predicate
 from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import last_value, visible_batches
+from cluster_core.storage.dead_spans import SkippingScan
+from cluster_core.storage.mvcc import last_value
 
 __all__ = ["PAUSE_AFTER", "Hold", "RecordFilter", "TaskContext", "weight_of"]
 
@@ -35,6 +36,8 @@ PAUSE_AFTER: Final = SLICE_WORK
 """Stored pairs between yields: about 2 ms, at 3 to 5 µs per decoded record."""
 _PAIR_BYTES: Final = 2048
 """A pair counts once more per this many bytes, so a 1 MiB record uses a whole time slice."""
+_DEAD_PER_ENTRY: Final = 16
+"""Where dead pairs count, so many cost as much as an entry that a statement processes."""
 _pack_u64: Final = Struct(">Q").pack
 _VALUE: Final = itemgetter(1)
 
@@ -52,6 +55,8 @@ class TaskContext:
 
     __slots__ = (
         "budget",
+        "counts_dead",
+        "dead_spans",
         "engine",
         "hold",
         "host",
@@ -69,7 +74,12 @@ class TaskContext:
         budget: Budget,
         unsettled: list[int],
         hold: Hold | None = None,
+        *,
+        counts_dead: bool = False,
     ) -> None:
+        self.counts_dead = counts_dead
+        """True if invisible pairs use up the budget. They never count towards a user's limit."""
+        self.dead_spans = host.record_cache.dead_spans
         self.hold: Hold = hold or _hold_nothing
         self.host = host
         self.engine = host.engine
@@ -127,12 +137,22 @@ class TaskContext:
         self.scanned += pairs
         self.time_slice.work += pairs + weight // _PAIR_BYTES
 
+    def note_batch(self, read: int, visible: int, weight: int = 0) -> None:
+        """Like :meth:`note` for a batch of a scan, in which only some pairs are visible."""
+        self.note(visible, weight)
+        self.time_slice.work += read - visible
+        if self.counts_dead:
+            self.scanned += (read - visible) // _DEAD_PER_ENTRY
+
     def note_decoding(self, record: bytes) -> None:
         """Count the work of decoding ``record``, beyond that of reading a pair."""
         self.time_slice.work += record_work(record) - 1
 
     def decoding(self, pairs: _Pairs) -> Iterator[_Pairs]:
         """Cut pairs that will be decoded into runs, and count each. The caller yields between."""
+        if not pairs:  # the caller must also yield among dead keys
+            yield pairs
+            return
         for run, work in record_slices(list(map(_VALUE, pairs)), max(PAUSE_AFTER, len(pairs))):
             self.time_slice.work += work - (run.stop - run.start)
             yield pairs[run]
@@ -208,12 +228,9 @@ class TaskContext:
         self.note(len(pairs), weight_of(pairs))
         return pairs
 
-    def batches(self, begin: bytes, end: bytes) -> Iterator[tuple[int, list[tuple[bytes, bytes]]]]:
-        """Scan ``[begin, end)`` at the read timestamp, one engine batch at a time.
-
-        Yields the number of pairs read and the visible ones, whose keys include their timestamps.
-        """
-        return visible_batches(self.engine.scan(DATA, begin, end), self.timestamp)
+    def scan(self, begin: bytes, end: bytes) -> SkippingScan:
+        """Scan ``[begin, end)`` at the read timestamp."""
+        return self.dead_spans.scan(begin, end, self.timestamp)
 
 
 def weight_of(visible: list[tuple[bytes, bytes]]) -> int:

@@ -65,7 +65,7 @@ class Budget(msgspec.Struct, array_like=True, frozen=True):
     """Resource limits of one task. Its result names the limit that ended it early."""
 
     scanned: int
-    """Stored pairs to examine."""
+    """Visible pairs to examine."""
     bytes: int
     """Bytes of records to return."""
 

@@ -14,20 +14,23 @@ before, and check the GC threshold afterwards. Four rules keep it coherent with 
 
 MVCC garbage collection needs no rule: of the newest state it removes only tombstones, and those are
 not cached.
+
+The cache owns the dead spans (``dead_spans.py``), so that no invalidation reaches only one of them.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Collection
 from typing import Final
 
 import msgspec
 
 from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.ports import Engine
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, Name, Timestamp
 from cluster_core.storage import keys
+from cluster_core.storage.dead_spans import DeadSpans
 from cluster_core.storage.mvcc import newest, newest_each, read_at
 
 __all__ = ["EVERY_LABEL", "Labels", "RecordCache", "Run", "span_of"]
@@ -78,7 +81,14 @@ class RecordCache:
     """The record cache of one server. It evicts in LRU order, beyond ``bytes_max`` or what
     ``memory`` has free."""
 
-    def __init__(self, engine: Engine, bytes_max: int, memory: MemoryBudget | None = None) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        bytes_max: int,
+        memory: MemoryBudget | None = None,
+        now: Callable[[], Timestamp] = lambda: 0,
+    ) -> None:
+        self.dead_spans: Final = DeadSpans(engine, now, memory)
         self.size = 0
         """In bytes."""
         self.hits = 0
@@ -99,11 +109,13 @@ class RecordCache:
 
         They age out in LRU order, because searching for them would stall the server.
         """
+        self.dead_spans.clear(group)
         self._last_generation += 1
         self._lives[group] = self._last_generation.to_bytes(6, "big")
 
-    def forget(self, group: GroupId, written: Iterable[bytes]) -> None:
-        """Invalidate keys, with or without timestamps, that are written in this event-loop turn."""
+    def forget(self, group: GroupId, written: Collection[bytes]) -> None:
+        """Invalidate the keys, with their timestamps, that are written in this event-loop turn."""
+        self.dead_spans.split(group, written)
         if not self._kept:
             return
         life, ends, kept = self._lives[group], _PLACE_ENDS, self._kept
@@ -179,23 +191,27 @@ class RecordCache:
                 return None
             # Load only the requested labels at first, and all labels once others are requested.
             prefix = keys.table_prefix(group, table) + vertex
+            learned = self.dead_spans.learned
             kept = self._read_edges(prefix, labels if kept is None else EVERY_LABEL)
-            self._keep(place, kept)
+            if kept.since != _NEVER or learned == self.dead_spans.learned:  # else it may fit now
+                self._keep(place, kept)
             if not _serves(kept, timestamp):
                 return None
         return kept.runs if kept.labels == labels else _with_labels(kept.runs, labels)
 
     def _read_edges(self, prefix: bytes, labels: Labels) -> _CacheEntry:
         pairs: list[tuple[bytes, bytes]] = []
+        since = 0
         for label in labels:
-            begin, end = span_of(prefix, label)
-            scan = self._engine.scan(DATA, begin, end)
-            while fetched := scan.fetch():
+            scan = self.dead_spans.scan(*span_of(prefix, label))
+            while not scan.is_done:
+                fetched = scan.fetch()
                 self.pairs_read += len(fetched)
                 pairs += fetched
                 if len(pairs) > PAIRS_MAX:
                     return _edges_entry(_NEVER, labels, ())
-        return _edges_entry(_last_written(pairs), labels, _newest_runs(pairs))
+            since = max(since, scan.since)
+        return _edges_entry(max(since, _last_written(pairs)), labels, _newest_runs(pairs))
 
     def _keep(self, place: bytes, kept: _CacheEntry) -> None:
         if place in self._kept:

@@ -21,9 +21,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from struct import Struct
-from typing import Final
+from typing import Final, Protocol
 
-from cluster_core.common.ports import DATA, Engine, Scan
+from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import Timestamp
 from cluster_core.storage.keys import ALL_VERSIONS, TIMESTAMP_MAX
 
@@ -43,6 +43,14 @@ _pack: Final = _U64.pack
 _unpack_from: Final = _U64.unpack_from
 SKIP_MAX: Final = 8
 """Versions to step over before seeking. A seek costs about eight steps, as RocksDB also assumes."""
+
+
+class _Batched(Protocol):
+    """The part of an engine's scan that visibility needs."""
+
+    def fetch(self) -> list[tuple[bytes, bytes]]: ...
+
+    def seek(self, key: bytes) -> None: ...
 
 
 def newest(engine: Engine, user_key: bytes) -> tuple[Timestamp, bytes] | None:
@@ -106,7 +114,7 @@ def scan_newest(
 
 
 def visible_batches(
-    scan: Scan, timestamp: Timestamp, *, dead: bool = False
+    scan: _Batched, timestamp: Timestamp, *, dead: bool = False
 ) -> Iterator[tuple[int, list[tuple[bytes, bytes]]]]:
     """Apply MVCC visibility at ``timestamp`` to a scan, one engine batch at a time.
 
@@ -136,7 +144,7 @@ def visible_batches(
 
 
 def _visible(
-    scan: Scan, timestamp: Timestamp, *, dead: bool = False
+    scan: _Batched, timestamp: Timestamp, *, dead: bool = False
 ) -> Iterator[tuple[bytes, Timestamp, bytes]]:
     for _, visible in visible_batches(scan, timestamp, dead=dead):
         for key, value in visible:

@@ -26,7 +26,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterator, Sequence
-from itertools import islice
 from typing import Final
 
 import msgspec
@@ -36,6 +35,7 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduler import give_way
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import (
     ID_BYTES,
     EntityId,
@@ -53,7 +53,7 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
-from cluster_core.storage import keys, mvcc
+from cluster_core.storage import keys
 
 __all__ = ["EdgeDeletion"]
 
@@ -234,27 +234,17 @@ class EdgeDeletion:
             del self._reached[next(iter(self._reached))]
 
     async def _page(self, prefix: bytes, after: bytes, count: int) -> list[bytes]:
-        """Return the next ``count`` live adjacency entries, or fewer at the end of the list.
-
-        Each read opens a new scan, because an open scan keeps the store from freeing overwritten
-        data.
-        """
+        """Return the next ``count`` live adjacency entries, or fewer at the end of the list."""
         page: list[bytes] = []
-        end = keys.after(prefix)
-        while True:
-            begin = after + keys.ALL_VERSIONS if after else prefix
-            found = mvcc.scan_newest(self._engine, begin, end, dead=True)
-            looked = 0
-            for user_key, _, value in islice(found, LOOK_ENTRIES):
-                looked += 1
-                after = user_key
-                if value:
-                    page.append(user_key)
-                    if len(page) == count:
-                        return page
-            if looked < LOOK_ENTRIES:
-                return page
-            await give_way()
+        time_slice = TimeSlice(LOOK_ENTRIES)
+        begin = after + keys.ALL_VERSIONS if after else prefix
+        scan = self._router.host.record_cache.dead_spans.scan(begin, keys.after(prefix))
+        for work, live in scan.batches():
+            page += [key[:-8] for key, _ in live]
+            if len(page) >= count:
+                break
+            await time_slice.spend(work)
+        return page[:count]
 
     def _halves(
         self, home: GroupId, vertex: EntityId, page: list[bytes], *, outward: bool

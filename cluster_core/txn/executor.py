@@ -17,6 +17,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.scheduler import give_way
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import (
     Conflict,
@@ -83,8 +84,8 @@ PASS_ENTRIES: Final = 1_000
 whose entries remain as long as history is retained.
 """
 
-PASS_VERTICES: Final = 50
-"""Vertices examined between yields, at 20 µs each if they have few edge tombstones."""
+_SEEK_ENTRIES: Final = 10
+"""Starting a scan takes as long as reading this many entries."""
 
 _LATE: Final = "another transaction holds a conflicting lock; try again"
 
@@ -155,7 +156,7 @@ class Executor:
         ``durable_here``, a single-partition write is acknowledged once it is on this server's disk.
         An item's error is returned in its position, never raised.
         """
-        await self._pass_dead_edges(items)
+        await self._learn_dead_edges(items)
         jobs = [_Job(item) for item in items]
         late = await self._pass(jobs, deadline, durable_here)
         await asyncio.gather(*(self._try_until(job, deadline, durable_here) for job in late))
@@ -182,7 +183,7 @@ class Executor:
         This is the fast path for a single write, 25 µs faster than :meth:`execute`.
         """
         if type(item.operation) is DeleteNode:
-            await self._pass_dead_edges([item])
+            await self._learn_dead_edges([item])
         replica, evaluation = self._router.leading(group_of(item.partition))
         replica.require_open()
         draft = replica.draft()
@@ -204,29 +205,27 @@ class Executor:
                 await self._try_until(job, deadline, durable_here)
         return _raised(job.outcome())
 
-    async def _pass_dead_edges(self, items: Sequence[Item]) -> None:
-        """Skip the edge tombstones of vertices to be deleted, yielding regularly.
+    async def _learn_dead_edges(self, items: Sequence[Item]) -> None:
+        """Turn the leading edge tombstones of vertices to be deleted into dead spans.
 
         Evaluation reads a vertex's edges in one turn, and would stall on many tombstones.
         """
-        looked_at = 0
+        time_slice = TimeSlice(PASS_ENTRIES)
         for item in items:
             if type(item.operation) is not DeleteNode:
                 continue
             group, vertex = group_of(item.partition), item.operation.digest
             for prefix in (keys.out_prefix(group, vertex), keys.in_prefix(group, vertex)):
-                while not self._pass_some(group, prefix):
-                    await give_way()
-            looked_at += 1
-            if looked_at % PASS_VERTICES == 0:
-                await give_way()
-
-    def _pass_some(self, group: GroupId, prefix: bytes) -> bool:
-        """Skip some tombstones. Return True if none remain or this server is not the leader."""
-        replica = self._router.replicas.get(group)
-        if replica is None or replica.evaluation is None:
-            return True
-        return replica.evaluation.pass_dead(prefix, PASS_ENTRIES)
+                await time_slice.spend(_SEEK_ENTRIES)
+                replica = self._router.replicas.get(group)
+                if replica is None or replica.evaluation is None:
+                    break
+                scan = self._router.host.record_cache.dead_spans.scan(prefix, keys.after(prefix))
+                scan.learns_young = True
+                for work, live in scan.batches():
+                    await time_slice.spend(work)
+                    if live or replica.evaluation is None:
+                        break
 
     async def _pass(self, jobs: list[_Job], deadline: float, durable_here: bool) -> list[_Job]:
         """Attempt all ``jobs`` once, and return those that must be retried."""

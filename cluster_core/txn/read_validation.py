@@ -125,7 +125,8 @@ async def validate_locked_lists(
                 await give_way()
             if replica.evaluation is not evaluation:
                 raise NoLeader("leadership was lost; ask again")
-            page = [key for key, _ in islice(evaluation.stored(begin, end), WALKED_PER_TURN)]
+            versions = evaluation.stored_versions(begin, end, read_set.since)
+            page = [key for key, _ in islice(versions, WALKED_PER_TURN)]
             if any(keys.split_version(key)[1] > read_set.since for key in page):
                 raise _changed()
             walked += _SEEK_ENTRIES + len(page)
@@ -157,7 +158,7 @@ def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
 
 def _has_newer_list(evaluation: Evaluation, read_set: ReadSet, walked: Iterator[int]) -> bool:
     for prefix in read_set.lists:
-        for key, _ in evaluation.stored(prefix, keys.after(prefix)):
+        for key, _ in evaluation.stored_versions(prefix, keys.after(prefix), read_set.since):
             if keys.split_version(key)[1] > read_set.since:
                 return True
             if next(walked) >= WALKED_MAX:

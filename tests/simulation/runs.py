@@ -34,6 +34,7 @@ from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.eager_search import eager_search
+from tests.simulation.harness.eager_spans import eager_spans
 from tests.simulation.harness.forced_sharding import forced_sharding
 from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.large_statements import low_thresholds, with_small_segments
@@ -145,6 +146,7 @@ class Run:
         )
 
 
+@eager_spans()
 def run(
     seed: int,
     *,

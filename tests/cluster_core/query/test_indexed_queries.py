@@ -10,6 +10,7 @@ from msgspec import structs
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import TooLarge
+from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.scan import local_index
 from cluster_core.scan.host import ReadPoint
@@ -26,7 +27,10 @@ from cluster_core.scan.plan import (
     Where,
 )
 from cluster_core.scan.results import CountRow, QueryResult
+from cluster_core.scan.task_context import TaskContext
+from cluster_core.scan.tasks import Access, Budget
 from tests.cluster_core.query.two_nodes import PARTITIONS, TwoNodes
+from tests.simulation.harness.eager_spans import eager_spans
 
 LONG = "y" * 600
 VALUES: list[Value] = [None, False, True, -3, 0, 2, 2.5, 7, "a", "ab", "b", LONG + "1", LONG + "2"]
@@ -110,6 +114,30 @@ async def test_pages_are_the_same_with_and_without_indexes(seed: int) -> None:
         cluster.alpha.known = []
         assert told(await cluster.ask(count)) == told(counted)
         cluster.alpha.known = known
+
+
+@pytest.mark.parametrize("descending", [False, True])
+async def test_ordered_pages_among_dead_spans_are_those_of_a_scan(descending: bool) -> None:
+    random, cluster = Random(1), TwoNodes()
+    for node in cluster.rpc.values():
+        node.record_cache.dead_spans._now = lambda: cluster.now
+    index(cluster, "A", "p")
+    known, values = cluster.alpha.known, [*VALUES[1:], *range(30), *[5] * 30]
+    with eager_spans():
+        for _ in range(3):
+            for digest in [cluster.add_vertex("A", p=random.choice(values)) for _ in range(150)][
+                15:
+            ]:
+                cluster.delete(digest)
+            query = FindNodes(labels=("A",), order_by=(OrderBy("p", descending),), limit=7)
+            cluster.alpha.known = []
+            expected = (await cluster.ask(structs.replace(query, limit=100))).rows
+            cluster.alpha.known = known
+            for at in range(0, len(expected), 7):
+                page = await cluster.ask(query)
+                assert page.rows == expected[at : at + 7]
+                query = structs.replace(query, cursor=page.cursor)
+    assert cluster.alpha.record_cache.dead_spans.count
 
 
 def some_count(random: Random, where: Where | None) -> Count:
@@ -266,6 +294,18 @@ async def test_a_scan_of_an_index_being_dropped_falls_back_to_the_label_index(
     grouped = await people.ask(Count(labels=("Person",), group_by="age"))
     assert told(grouped) == [(str(age), 10) for age in range(20, 44)]
     assert grouped.statistics.index == "Person"
+
+
+def test_a_scan_is_refused_if_its_index_is_dropped_between_two_batches(people: TwoNodes) -> None:
+    ready = people.finish_index(people.begin_index("Person", "age"))
+    host = people.rpc[people.alpha.serving_node(0)]
+    work = TaskContext(host, ReadPoint(people.now), Budget(1_000, 1_000), [])
+    access = Access(label="Person", index=ready.id, ranges=[(b"", b"\xff")])
+    batches = local_index.entry_batches(access, VERTEX, 0, work)
+    assert next(batches)
+    people.drop_index(ready)
+    with pytest.raises(local_index.IndexRefused):
+        list(batches)
 
 
 async def test_a_range_with_very_many_entries_is_read_by_digest(

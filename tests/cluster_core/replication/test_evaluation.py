@@ -10,7 +10,9 @@ from cluster_core.common.ports import DATA
 from cluster_core.graph.indexes.definitions import PRESENT
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
+from cluster_core.storage.dead_spans import DeadSpans
 from cluster_core.storage.memory import MemoryEngine
+from tests.simulation.harness.eager_spans import eager_spans
 
 GROUP = 7
 HUB, OTHER = b"h" * 32, b"o" * 32
@@ -89,27 +91,31 @@ def store(engine: MemoryEngine, versions: dict[bytes, tuple[int, bytes]]) -> Non
     engine.write(batch)
 
 
-def test_deleted_edges_are_skipped_in_batches_up_to_the_first_live_one() -> None:
+def test_an_edge_in_a_dead_span_is_found_in_flight_and_applied() -> None:
     engine = MemoryEngine()
-    store(engine, {edge(number): (10, PRESENT) for number in range(21)})
-    store(engine, {edge(number): (20, b"") for number in range(21) if number != 15})
-    evaluation = Evaluation(engine, GROUP, [])
-    assert [evaluation.pass_dead(OUT, 6) for _ in range(4)] == [False, False, True, True]
-    assert evaluation._passed[OUT] > edge(14)
-    assert evaluation.edges(OUT, 10) == [edge(15)]
+    store(engine, {edge(number): (10, PRESENT) for number in range(41)})
+    store(engine, {edge(number): (20, b"") for number in range(41) if number != 35})
+    spans = DeadSpans(engine, lambda: keys.TIMESTAMP_MAX)
+    evaluation = Evaluation(engine, GROUP, [], dead_spans=spans)
+    assert evaluation.edges(OUT, 10) == [edge(35)]
+    assert spans.is_empty(OUT, edge(34), 20)
     evaluation.begin(1).write(edge(3), PRESENT, 30)
+    assert evaluation.edges(OUT, 10) == [edge(3), edge(35)]
+    spans.split(GROUP, [keys.versioned(edge(3), 30)])
     store(engine, {edge(3): (30, PRESENT)})
     evaluation.applied(1)
-    assert evaluation.edges(OUT, 10) == [edge(3), edge(15)]
+    assert evaluation.edges(OUT, 10) == [edge(3), edge(35)]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(200))
+@eager_spans()
 def test_skipping_deleted_edges_hides_no_live_edge(seed: int) -> None:
     """Edges come and go, are in flight and applied, while others pass over the dead ones."""
     source = random.Random(seed)
     engine = MemoryEngine()
-    evaluation = Evaluation(engine, GROUP, [])
+    spans = DeadSpans(engine, lambda: keys.TIMESTAMP_MAX)
+    evaluation = Evaluation(engine, GROUP, [], dead_spans=spans)
     expected: dict[bytes, bytes] = {}
     flight: list[dict[bytes, tuple[int, bytes]]] = []
     index = applied = 0
@@ -125,10 +131,11 @@ def test_skipping_deleted_edges_hides_no_live_edge(seed: int) -> None:
                 flight[-1][edge(number)] = (timestamp, value)
                 expected[edge(number)] = value
         elif act < 0.7 and flight:
+            spans.split(GROUP, [keys.versioned(key, at) for key, (at, _) in flight[0].items()])
             store(engine, flight.pop(0))
             applied += 1
             evaluation.applied(applied)
         else:
-            evaluation.pass_dead(OUT, source.randint(1, 5))
+            evaluation.edges(OUT, source.randint(1, 5))
         live = {key for key, value in expected.items() if value}
         assert set(evaluation.edges(OUT, 20)) == live

@@ -41,7 +41,7 @@ class Store:
     def write(self, key: bytes, timestamp: int = 1, value: bytes = b"\1") -> None:
         batch = self.engine.batch()
         batch.put(DATA, keys.versioned(key, timestamp), value)
-        self.record_cache.forget(GROUP, [key])
+        self.record_cache.forget(GROUP, [keys.versioned(key, timestamp)])
         self.engine.write(batch)
 
     def entries(self, vertex: int, labels: Labels = EVERY_LABEL, at: int = 9) -> list[bytes] | None:

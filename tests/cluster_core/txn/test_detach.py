@@ -11,6 +11,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, group_of, id_of, partition_of
 from cluster_core.errors import NotFound, PreconditionFailed, TooLarge
 from cluster_core.graph.model.entities import Vertex
@@ -248,23 +249,19 @@ async def test_a_deletion_is_evaluated_past_previously_deleted_edges(
     await execute(cluster, [DeleteEdge(edge, hub) for edge in edges])
     home = group_of(partition_of(hub, PARTITIONS))
     await deletion_of(cluster).check_edge_count(home, hub)  # all is applied then
-    evaluation = cluster.node.host.replicas[home].evaluation
-    assert evaluation is not None
-    look, portions = evaluation.pass_dead, 0
+    yield_now, portions = TimeSlice.yield_now, 0
 
-    def passing(prefix: bytes, most: int) -> bool:
+    async def counting(time_slice: TimeSlice) -> None:
         nonlocal portions
         portions += 1
-        return look(prefix, most)
+        await yield_now(time_slice)
 
-    monkeypatch.setattr(evaluation, "pass_dead", passing)
+    monkeypatch.setattr(TimeSlice, "yield_now", counting)
     await cluster.execute_operation(DeleteNode(hub, detach=with_detach))
     assert portions >= 500 // 50
     out = keys.out_prefix(home, hub)
-    assert not list(evaluation._scan_engine(out))
-    assert evaluation._passed[out] > max(
-        keys.out_edge(home, hub, "SPOKE", others[n % 8], edge) for n, edge in enumerate(edges)
-    )
+    spans = cluster.node.host.record_cache.dead_spans
+    assert spans.is_empty(out, keys.after(out), keys.TIMESTAMP_MAX)
     assert await count(cluster, "nodes") == 8
 
 

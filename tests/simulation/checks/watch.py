@@ -34,6 +34,7 @@ from tests.simulation.checks.invariants.remembered_requests import RememberedReq
 from tests.simulation.checks.invariants.replica_equality import ReplicaEquality
 from tests.simulation.checks.invariants.segment_atomicity import SegmentAtomicity
 from tests.simulation.checks.invariants.settled_placement import SettledPlacement
+from tests.simulation.checks.invariants.span_coherence import SpanCoherence
 from tests.simulation.checks.invariants.state_machine_safety import StateMachineSafety
 from tests.simulation.checks.invariants.transaction_atomicity import TransactionAtomicity
 from tests.simulation.checks.invariants.unique_ownership import UniqueOwnership
@@ -85,6 +86,7 @@ class Watch:
             ClusterVersions(world),
             OwnTables(),
             CacheCoherence(),
+            SpanCoherence(),
             self.columns,
         ]
         self.life_cycle = DatabaseLifeCycle()
@@ -196,6 +198,7 @@ class Watch:
         for invariant in (
             ReplicaEquality(),
             CacheCoherence(),
+            SpanCoherence(),
             TransactionAtomicity(),
             NoLostWrite(answers, self._world.partitions),
             IndexConsistency(),
@@ -235,6 +238,7 @@ class _OtherDatabase:
             safety,
             LeaderCompleteness(safety),
             chain,
+            SpanCoherence(),
         ]
 
     def check(self, replicas: list[ReplicaView], default: list[ReplicaView]) -> None:

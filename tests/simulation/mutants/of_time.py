@@ -192,7 +192,7 @@ def skips_gc_threshold_recheck(patch: pytest.MonkeyPatch) -> None:
     """The GC threshold is checked before a read but not after it."""
 
     async def run_task(
-        task: Task, host: QueryHost, point: ReadPoint, budget: Budget, hold=None
+        task: Task, host: QueryHost, point: ReadPoint, budget: Budget, hold=None, **_
     ) -> Result:
         for partition in local.partitions_of(task):
             host.require_histories([partition], point.timestamp)

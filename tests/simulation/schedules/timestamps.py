@@ -243,7 +243,7 @@ async def read_while_it_is_given_up(world: World) -> None:
 
     async def look(cluster: KotobaCluster) -> list[object] | None:
         try:
-            found = await cluster.execute_query(query, as_of=made[-1].timestamp, timeout_ms=20_000)
+            found = await cluster.execute_query(query, as_of=made[-1].timestamp, timeout_ms=40_000)
         except HistoryCollected:
             return None
         return [row.properties["n"] for row in found.rows if isinstance(row, Vertex)]

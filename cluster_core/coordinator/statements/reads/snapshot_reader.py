@@ -106,6 +106,8 @@ class _SpeculativeGather(_StatementGather):
     No round has confirmed that the other servers are alive, so it waits for them only briefly.
     """
 
+    counts_dead = True
+
     async def ask(
         self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
     ) -> R:

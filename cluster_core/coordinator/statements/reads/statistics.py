@@ -11,12 +11,10 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Iterable
-from itertools import islice
 from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId
 from cluster_core.graph.model.ordering import order_key
@@ -36,7 +34,10 @@ RECORD_BYTES_MAX: Final = 128 << 10
 """Limit on the total size of the records of one sample."""
 SAMPLES_MAX: Final = 256
 """Limit on cached samples. One statement may use a quarter of them."""
-PARTITIONS_PER_TURN: Final = 16
+PAIRS_MAX: Final = 8_192
+"""Limit on the pairs read for one sample. The next sample skips the dead ones among them."""
+PAIRS_PER_TURN: Final = 1_024
+_SEEK_PAIRS: Final = 32
 
 SAMPLE_TTL_S: Final = (1.0, 30.0)
 """Bounds on a sample's lifetime: one second per hundred entities, as small counts change
@@ -114,36 +115,46 @@ class Sampler:
     async def _draw(self, kind: int, label: str | None) -> Sample:
         count, seen = 0.0, 0
         drawn: list[tuple[EntityId, GroupId]] = []
-        partitions = self._router.partitions
+        partitions, time_slice = self._router.partitions, TimeSlice(PAIRS_PER_TURN)
         for group in partitions.groups:
             replica = self._router.replicas.get(group)
             if replica is None or replica.failed is not None:
                 continue
-            here, ids = self._first_of(group, kind, label)
+            here, ids = await self._first_of(group, kind, label, time_slice)
             count, seen = count + here, seen + 1
             drawn += [(one, group) for one in ids]
-            if seen % PARTITIONS_PER_TURN == 0:
-                await give_way()
+            await time_slice.spend(_SEEK_PAIRS)
         if not seen:
             return _UNKNOWN
         return Sample(count * partitions.count / seen, await self._properties(sorted(drawn)))
 
-    def _first_of(self, group: GroupId, kind: int, label: str | None) -> tuple[float, list[bytes]]:
+    async def _first_of(
+        self, group: GroupId, kind: int, label: str | None, time_slice: TimeSlice
+    ) -> tuple[float, list[bytes]]:
         """Return a partition's estimated count and its first ids."""
         if label is None:
             prefix = keys.table_prefix(group, keys.ENTITY)
         else:
             prefix = keys.label_prefix(group, kind, label)
-        entries = mvcc.scan_newest(self._engine, prefix, keys.after(prefix), dead=True)
-        first = list(islice(entries, PER_PARTITION + 1))
+        scan = self._router.host.record_cache.dead_spans.scan(prefix, keys.after(prefix))
+        first: list[tuple[bytes, bytes]] = []
+        left = max(PAIRS_MAX // self._router.partitions.count, 4 * PER_PARTITION)
+        for work, live in scan.batches():
+            first += live
+            left -= work
+            await time_slice.spend(work)
+            if len(first) > PER_PARTITION or left < 0:
+                break
+        place = slice(len(prefix), len(prefix) + ID_BYTES)
         ids = [
-            key[-ID_BYTES:]
-            for key, _, value in first[:PER_PARTITION]
-            if value and (label is not None or record_kind(value) == kind)
+            key[place]
+            for key, value in first[:PER_PARTITION]
+            if label is not None or record_kind(value) == kind
         ]
-        if len(first) <= PER_PARTITION:
+        if len(first) <= PER_PARTITION and scan.is_done:
             return len(ids), ids
-        share = (1 + int.from_bytes(first[-1][0][-ID_BYTES:], "big")) / _IDS
+        reached = first[PER_PARTITION][0] if len(first) > PER_PARTITION else scan.position
+        share = (1 + int.from_bytes(reached[place].ljust(ID_BYTES, b"\0"), "big")) / _IDS
         return len(ids) / share, ids
 
     async def _properties(self, drawn: list[tuple[EntityId, GroupId]]) -> list[dict[str, Value]]:
