@@ -87,13 +87,16 @@ class Request:
         self.yields = 0
 
     def __enter__(self) -> None:
-        self._scheduler = scheduler()
-        self._scheduler.admit(self)
+        own = self._scheduler = SCHEDULER.get() or scheduler()
+        own._short[self] = own.steady_s() if own._is_active else None
         self._token = _REQUEST.set(self)
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not GeneratorExit:  # an abandoned coroutine is closed in another context
-            self._scheduler.demote(self)
+            if (own := self._scheduler)._is_active:
+                own.demote(self)
+            else:
+                own._short.pop(self, None)
             _REQUEST.reset(self._token)
 
 
@@ -110,8 +113,8 @@ class Scheduler:
         self.is_used_up = False
         """True once this turn has had ``TURN_WORK``."""
         self._turn_work = 0
-        self._short: dict[Request, float] = {}
-        """The short requests with their starts, the youngest last."""
+        self._short: dict[Request, float | None] = {}
+        """The short requests, youngest last, each with the time since when it meets long work."""
         self._queues: dict[str, deque[asyncio.Future[None]]] = {}
         """The least recently served first."""
         self._is_active = False
@@ -129,9 +132,6 @@ class Scheduler:
         self._timer: asyncio.TimerHandle | None = None
 
     # Short requests.
-
-    def admit(self, request: Request) -> None:
-        self._short[request] = self.steady_s()
 
     def demote(self, request: Request) -> None:
         if self._is_active and request in self._short and self._began is None:
@@ -255,8 +255,11 @@ class Scheduler:
         """Return how much longer a rest may wait for the short requests."""
         if not self._short:
             return 0.0
-        youngest = next(reversed(self._short.values()))
-        return min(youngest + SHORT_S_MAX - self.steady_s(), self._credit_s)
+        now, began = self.steady_s(), next(reversed(self._short.values()))
+        if began is None:
+            untimed = [request for request, start in self._short.items() if start is None]
+            self._short.update(dict.fromkeys(untimed, began := now))
+        return min(began + SHORT_S_MAX - now, self._credit_s)
 
     def _charge(self) -> None:
         """Spend credit for the time that long work has waited. Only requests can cause a debt."""

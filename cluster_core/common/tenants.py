@@ -142,13 +142,14 @@ class Slots:
             if not fits_reserve(self._holdings, tenant, count, limit):
                 detail = f"{limit} {self._resource} are {self._state} on this server ({name})"
                 raise Overloaded(detail, limit=limit, name=name)
-        self.record(tenant, count)
-
-    def record(self, tenant: Tenant, count: int = 1) -> None:
-        """Take slots for work that has been admitted already."""
         self.used += count
-        if held := self._holdings.pop(tenant, 0) + count:
-            self._holdings[tenant] = held
+        self._holdings[tenant] = self._holdings.get(tenant, 0) + count
+
+    def keep(self, tenant: Tenant) -> None:
+        """Take a slot for work that has been admitted already."""
+        self.release(tenant, -1)
 
     def release(self, tenant: Tenant, count: int = 1) -> None:
-        self.record(tenant, -count)
+        self.used -= count
+        if held := self._holdings.pop(tenant, 0) - count:
+            self._holdings[tenant] = held

@@ -42,11 +42,11 @@ class TimeSlice:
     async def spend(self, work: int) -> None:
         """Count ``work``, and yield if the slice is used up."""
         self.work += work
-        if self.is_used_up:
+        if self.work >= self._work_max or (self._scheduler and self._scheduler.is_overdue()):
             await self.yield_now()
 
     async def yield_if_used_up(self) -> None:
-        if self.is_used_up:
+        if self.work >= self._work_max or (self._scheduler and self._scheduler.is_overdue()):
             await self.yield_now()
 
     async def yield_now(self) -> None:

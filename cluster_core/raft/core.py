@@ -624,7 +624,7 @@ class Raft:
         if message.source == self.replica:
             if type(message) is not VoteReply:
                 return
-        elif message.source not in self._peers and isinstance(message, _RESPONSES):
+        elif isinstance(message, _RESPONSES) and message.source not in self._peers:
             return
         if message.term > self.term:
             if not self._admit_higher_term(message):

@@ -175,11 +175,12 @@ class Outbox:
     ) -> Ready:
         """Move all pending output into a Ready."""
         hard_state = None
-        if self.hard_state_changed(term, vote):
+        has_changed = self.state_changed(term, vote, role, leader)
+        if has_changed and self.hard_state_changed(term, vote):
             self._handed_vote_term = term
             self._handed_vote = vote
             hard_state = HardState(term, vote)
-        role_changed = self.role_changed(role, leader, term)
+        role_changed = has_changed and self.role_changed(role, leader, term)
         if role_changed:
             self._handed_role = role
             self._handed_leader = leader

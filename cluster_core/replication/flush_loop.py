@@ -209,10 +209,11 @@ class FlushLoop(ReplicaSet):
         if len(batch):
             self._engine.write(batch)
             self._written = True
-        self._send_all(outbox)
+        if outbox:
+            self._send_all(outbox)
         for replica, ready in turns:
             self._finish(replica, ready)
-        if unsynced and self._sync_task is None:
+        if self._sync_task is None and unsynced:
             self._sync_task = spawn(self._sync_all())
 
     def _take(self, replica: Replica, ready: Ready, batch: Batch) -> float:
@@ -378,7 +379,8 @@ class FlushLoop(ReplicaSet):
                 self.mark(replica)
             else:
                 self._route(replica, (message,), outbox)
-        self._send_all(outbox)
+        if outbox:
+            self._send_all(outbox)
 
     def _disk_stalled(self) -> bool:
         """True if a sync is overdue. No heartbeats are sent then, as they vouch for the disk.

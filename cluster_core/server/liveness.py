@@ -74,7 +74,7 @@ class Liveness:
     # Transport callbacks.
 
     def heard(self, peer: NodeId) -> None:
-        self._detector.heard(peer, self._now())
+        self._detector.heard(peer, self._awake.at(self._time()))
 
     def lost(self, peer: NodeId) -> None:
         self._detector.lost(peer, self._now())

@@ -239,8 +239,8 @@ class AtomicExecutor:
         parts = list(decomposed())
         for hub in item.hubs:
             parts += [(0, partition, HoldEdges(hub)) for partition in self._partitions]
-        locked, unlocked = self._unlocked.split(item, (partition for _, partition, _ in parts))
-        parts = [*((0, partition, read_set) for partition, read_set in locked), *parts]
+        locked, unlocked = self._unlocked.split(item, [partition for _, partition, _ in parts])
+        parts = [*[(0, partition, read_set) for partition, read_set in locked], *parts]
         if unlocked or item.segmented or any(part[1] != item.partition for part in parts):
             request = Request(
                 item.partition,

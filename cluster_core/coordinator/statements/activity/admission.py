@@ -6,15 +6,13 @@ be listed, terminated and suspended.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
 from cluster_core.common.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduler import Request
-from cluster_core.common.tenants import OWNER, Shortages, Slots
+from cluster_core.common.tenants import OWNER, Owner, Shortages, Slots
 from cluster_core.coordinator.statements.activity.registry import Activity
 
 __all__ = ["Admission"]
@@ -31,22 +29,34 @@ class Admission:
         self._commands = running("administration commands", "in flight", shortages)
         self._system_transactions = opened("administration transactions", "open", shortages)
 
-    @contextmanager
-    def statement(self, activity: Activity) -> Iterator[None]:
+    def statement(self, activity: Activity) -> _Admitted:
         """Hold a slot during a block, and make ``activity`` the owner of what that reserves."""
-        slots = self._commands if activity.is_administration else self.statements
-        slots.acquire(activity.tenant)
-        token = OWNER.set(activity.owner())
-        try:
-            if activity.client.protocol == "embedded":  # no gateway has begun a request
-                with Request():
-                    yield
-            else:
-                yield
-        finally:
-            OWNER.reset(token)
-            slots.release(activity.tenant)
+        is_command = activity.is_administration
+        return _Admitted(self._commands if is_command else self.statements, activity)
 
     def transaction_slots(self, client: ClientInfo, database: str) -> Slots:
         is_administration = client.is_admin and database == SYSTEM_DATABASE
         return self._system_transactions if is_administration else self.transactions
+
+
+class _Admitted:
+    __slots__ = ("_owner", "_request", "_slots", "_token")
+
+    def __init__(self, slots: Slots, activity: Activity) -> None:
+        self._slots = slots
+        self._owner = Owner(activity.tenant, activity.preempt)
+        self._request = Request() if activity.client.protocol == "embedded" else None
+        """For any other client, the gateway has begun a request."""
+
+    def __enter__(self) -> None:
+        self._slots.acquire(self._owner.tenant)
+        self._token = OWNER.set(self._owner)
+        if self._request is not None:
+            self._request.__enter__()
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._slots.release(self._owner.tenant)
+        if self._request is not None:
+            self._request.__exit__(kind)
+        if kind is not GeneratorExit:  # an abandoned coroutine is closed in another context
+            OWNER.reset(self._token)

@@ -130,6 +130,8 @@ class Activity:
     """The progress of a wait, such as that for an index build."""
     is_committing = False
     """True if a commit has been sent and has not certainly failed."""
+    is_administration = False
+    """True if the latest statement is an administrator's, and uses no graph."""
     builds_constraint = False
     """True while ``CREATE CONSTRAINT`` runs and will still check :attr:`reason`."""
     on_terminate: Callable[[], None] | None = None
@@ -162,13 +164,6 @@ class Activity:
     def id(self) -> str:
         return f"{self.database}-transaction-{self.number}"
 
-    @property
-    def is_administration(self) -> bool:
-        """True if an administrator's statement that uses no graph is running."""
-        if self._statement is None or not self.client.is_admin:
-            return False
-        return not self._statement.program.requirements.uses_graph
-
     def owner(self) -> Owner:
         return Owner(self.tenant, self.preempt)
 
@@ -180,7 +175,9 @@ class Activity:
 
     def begin_statement(self, statement: Statement) -> None:
         self._statement, self._statement_number = statement, next(self._registry.numbers)
-        self.privileges = self.privileges.union(statement.program.requirements.privileges)
+        needed = statement.program.requirements.privileges
+        self.privileges = self.privileges.union(needed)
+        self.is_administration = self.client.is_admin and "access" not in needed
         self._statement_began_s = self._registry.clock.steady_s()
         self.journal = Activity.journal
 

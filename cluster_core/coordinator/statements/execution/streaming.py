@@ -85,7 +85,7 @@ class SuspendedStatement:
         self._ended: KotobaError | None = None
         """The error that later calls of :meth:`next` raise."""
         self._wait_left_s: float = CLIENT_WAIT_S_MAX
-        admission.statements.record(self._activity.tenant)
+        admission.statements.keep(self._activity.tenant)
         self._suspend(store.snapshot_reader.deadline)
 
     async def next(self) -> CypherResult:

@@ -424,7 +424,7 @@ class SnapshotReader:
             if self.loaded_bytes - before > most:
                 detail = f"a statement may read {most} bytes of records at a time"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
-            gather.hold_records((self.loaded_bytes - before) // 2)  # only decoded ones are kept
+            gather.hold(record_bytes=(self.loaded_bytes - before) // 2)  # no raw ones are kept
             found += decoded
         return found
 
