@@ -25,7 +25,7 @@ from cluster_core.graph.requests.operations import (
 from cluster_core.raft.messages import CONFIGURATION
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.evaluation import Draft
-from cluster_core.replication.intents import StoredIntent
+from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.plan import Count, FindNodes, Get, Traverse
 from cluster_core.scan.results import CountRow
@@ -161,7 +161,12 @@ async def test_node_reads_wait_until_the_deletion_is_applied(
 async def test_ignoring_the_home_intent_is_detected(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(StoredIntent, "only_holds", property(lambda intent: bool(intent.detach)))
+    writers = IntentIndex._writers
+
+    def without_deletions(index, **options):
+        return (intent for intent in writers(index, **options) if not intent.detach)
+
+    monkeypatch.setattr(IntentIndex, "_writers", without_deletions)
     assert await nodes_once_deleted(cluster, monkeypatch) == 51
 
 
