@@ -26,7 +26,15 @@ from weakref import WeakKeyDictionary
 
 from cluster_core.common.tenants import OWNER
 
-__all__ = ["SCHEDULER", "Request", "Scheduler", "give_way", "lose_priority", "scheduler"]
+__all__ = [
+    "LOCK_HOLDERS",
+    "SCHEDULER",
+    "Request",
+    "Scheduler",
+    "give_way",
+    "lose_priority",
+    "scheduler",
+]
 
 QUANTUM_S: Final = 0.0015
 SLICE_S: Final = 0.002
@@ -49,6 +57,9 @@ _CARRIED_WORK_MAX: Final = 1_000
 _TIMER_S: Final = 0.001
 """The resolution of the loop's timers."""
 
+LOCK_HOLDERS: Final = "(lock holders)"
+"""The queue of commits. Behind their database's reports, they would hold their locks for long."""
+
 SCHEDULER: Final[ContextVar[Scheduler | None]] = ContextVar("scheduler", default=None)
 """Overrides that of the event loop, where several simulated processes share one loop."""
 _REQUEST: Final[ContextVar[Request | None]] = ContextVar("request", default=None)
@@ -63,9 +74,9 @@ def scheduler() -> Scheduler:
     return found
 
 
-async def give_way() -> None:
+async def give_way(queue: str = "") -> None:
     """End a slice of work, and return when the next may start."""
-    await scheduler().give_way(_REQUEST.get())
+    await scheduler().give_way(_REQUEST.get(), queue)
 
 
 def lose_priority() -> None:
@@ -154,7 +165,7 @@ class Scheduler:
 
     # Long work.
 
-    async def give_way(self, request: Request | None) -> None:
+    async def give_way(self, request: Request | None, queue: str) -> None:
         if request is not None and request in self._short:
             request.yields += 1
             if request.yields <= SHORT_YIELDS:
@@ -164,7 +175,7 @@ class Scheduler:
                     return
             self.demote(request)
         if not self._may_continue():
-            await self._wait((request and request.queue) or OWNER.get().tenant.database)
+            await self._wait(queue or (request and request.queue) or OWNER.get().tenant.database)
 
     def is_overdue(self) -> bool:
         """Return True if the running slice should end, whatever its estimated work."""

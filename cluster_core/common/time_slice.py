@@ -23,10 +23,11 @@ class TimeSlice:
     The caller chooses the unit of work. With ``is_long``, a request that fills one slice is long.
     """
 
-    __slots__ = ("_is_long", "_scheduler", "_work_max", "work")
+    __slots__ = ("_is_long", "_queue", "_scheduler", "_work_max", "work")
 
-    def __init__(self, work_max: int, *, is_long: bool = False) -> None:
+    def __init__(self, work_max: int, *, is_long: bool = False, queue: str = "") -> None:
         self._is_long = is_long
+        self._queue = queue
         self._scheduler: Scheduler | None = None
         """Set by the first yield, so that small work never reads the clock."""
         self._work_max = work_max
@@ -54,7 +55,7 @@ class TimeSlice:
         self.work, self._scheduler = 0, scheduler()
         if self._is_long:
             lose_priority()
-        await give_way()
+        await give_way(self._queue)
 
 
 def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:

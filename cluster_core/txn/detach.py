@@ -34,7 +34,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import (
     ID_BYTES,
@@ -148,7 +148,7 @@ class EdgeDeletion:
                 count += len(page)
                 if count > bound:
                     raise too_many_edges("detach_edges_max", bound)
-                await give_way()
+                await give_way(LOCK_HOLDERS)
 
     async def delete_edges(
         self, home: GroupId, transaction: bytes, vertices: bytes, commit: Timestamp

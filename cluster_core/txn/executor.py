@@ -16,7 +16,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import (
@@ -237,7 +237,7 @@ class Executor:
         for group, members in by_group.items():
             for portion, work in self._portions(group, members):
                 if unpaused and unpaused + work > JOBS_PER_TURN:
-                    await give_way()
+                    await give_way(LOCK_HOLDERS)
                     unpaused = 0
                 begun_here = self._begin_group(group, portion, deadline, durable_here)
                 waits.append(asyncio.ensure_future(begun_here))
@@ -459,7 +459,7 @@ class Executor:
                 await run
             else:
                 runs.append(asyncio.ensure_future(run))
-                await give_way()
+                await give_way(LOCK_HOLDERS)
         await asyncio.gather(*runs)
         for job in jobs:
             transaction, job.transaction = job.transaction, None

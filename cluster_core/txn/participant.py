@@ -18,7 +18,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.scheduler import give_way, lose_priority, scheduler
+from cluster_core.common.scheduler import LOCK_HOLDERS, give_way, lose_priority, scheduler
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, NoLeader, RetryError
@@ -357,7 +357,7 @@ class Participant:
             by_group: dict[GroupId, list[int]] = {}
             for position in todo:
                 by_group.setdefault(items[position].group, []).append(position)
-            time_slice = TimeSlice(PARTS_PER_TURN)
+            time_slice = TimeSlice(PARTS_PER_TURN, queue=LOCK_HOLDERS)
             for group, positions in by_group.items():
                 await time_slice.yield_if_used_up()
                 time_slice.work += sum(_work_of(items[position].parts) for position in positions)
@@ -514,7 +514,7 @@ class Participant:
         """Wait for the turn to propose one slice of resolutions."""
         lose_priority()
         async with self._pacing:
-            await give_way()
+            await give_way(LOCK_HOLDERS)
             scheduler().earn(RESOLVED_WRITES_PER_TURN * APPLY_S_PER_WRITE)
 
     async def _resolve_group(
@@ -568,7 +568,8 @@ class Participant:
         key = outcome_key(group, transaction)
         while True:
             async with self._resolving:
-                await self._pace()
+                if commit and transaction in self._router.leading(group)[1].segments:
+                    await self._pace()
                 replica, evaluation = self._router.leading(group)
                 segments = evaluation.segments.of(transaction)
                 stored = evaluation.plain(key)

@@ -28,7 +28,7 @@ from itertools import count, islice
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp, id_of
 from cluster_core.errors import Conflict, NoLeader, Outdated
 from cluster_core.graph.evaluation.parts import Part, decode_change
@@ -122,7 +122,7 @@ async def validate_locked_lists(
         while begin < end:
             if walked >= WALKED_PER_TURN:
                 walked = 0
-                await give_way()
+                await give_way(LOCK_HOLDERS)
             if replica.evaluation is not evaluation:
                 raise NoLeader("leadership was lost; ask again")
             versions = evaluation.stored_versions(begin, end, read_set.since)

@@ -24,7 +24,7 @@ import msgspec
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
-from cluster_core.common.scheduler import give_way, lose_priority
+from cluster_core.common.scheduler import LOCK_HOLDERS, give_way, lose_priority
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import (
     Conflict,
@@ -150,7 +150,7 @@ class SegmentedPrepare:
         patience = min(deadline, within(YOUNGER_WAIT_S))
         while True:
             async with self._turn:
-                await give_way()
+                await give_way(LOCK_HOLDERS)
             replica, evaluation = self._router.leading(item.group)
             draft = replica.draft()
             try:

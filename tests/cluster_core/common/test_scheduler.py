@@ -104,6 +104,17 @@ async def a_low_estimate_does_not_lengthen_later_slices(load):
     assert max(lengths[100:]) == 3
 
 
+async def a_commit_does_not_queue_behind_reports(load):
+    for name in range(30):
+        load.start(load.long(name))
+    await asyncio.sleep(0.5)
+    load.slices.clear()
+    for _ in range(10):
+        await give_way(scheduler.LOCK_HOLDERS)
+        load.loop.work(SLICE_S)
+    assert len(load.slices) <= 20
+
+
 async def first_slices_do_not_add_up(load):
     async def request():
         with Request():
@@ -134,6 +145,7 @@ async def a_blocked_request_does_not_hold_up_its_blocker(load):
         cancelled_waiters_hold_up_nobody,
         databases_share_equally_and_their_tasks_take_turns,
         first_slices_do_not_add_up,
+        a_commit_does_not_queue_behind_reports,
         a_low_estimate_does_not_lengthen_later_slices,
         a_blocked_request_does_not_hold_up_its_blocker,
     ],
