@@ -10,6 +10,7 @@ from typing import Any
 import httpx
 import pytest
 
+from cluster_core.common.scheduler import scheduler
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.model.cid import cid_text
@@ -239,6 +240,7 @@ async def test_concurrent_long_operations_are_parsed_one_at_a_time(
         return Malformed(InvalidRequest("no operation", errors=[]))
 
     monkeypatch.setattr(batch, "_line", parse)
+    scheduler().steady_s = lambda: len(parsed) * 0.02
     operation = json.dumps({**NODE, "properties": {"text": "x" * 3_000_000}}).encode()
     body = operation if "ndjson" in kind else b'{"operations": [%b]}' % operation
     transport = httpx.ASGITransport(create_app(FakeDatabase()))
