@@ -165,6 +165,7 @@ AWAITED_BY_THEIR_CREATOR = {
     "cluster_core/jobs/archive/verify.py": 1,
     "cluster_core/jobs/backup/runner.py": 1,
     "cluster_core/jobs/ingest/driver.py": 1,
+    "cluster_core/coordinator/derived/sharding.py": 2,
     "cluster_core/jobs/ingest/key_buffer.py": 1,
     "cluster_core/scan/scatter_gather.py": 1,
     "cluster_core/common/supervision.py": 2,
