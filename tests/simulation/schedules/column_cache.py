@@ -463,7 +463,8 @@ def play_cached(
     schedule: Schedule, seed: int, *, nodes: int = 3, config: ClusterConfig | None = None
 ) -> None:
     """Run a schedule with statements that wait for the cache as long as it takes."""
-    with eager_cache(patience_s=2.0):
+    with eager_cache(patience_s=2.0), pytest.MonkeyPatch.context() as patch:
+        patch.setattr(store, "SHORT_ADVANCE_SHARE", math.inf)
         world = simulate(
             seed, schedule, nodes=nodes, config=config or SCHEDULES.get(schedule, IDLE)
         )
