@@ -193,7 +193,7 @@ class RaftLog:
         low = entries[0].index
         if low < self._first:
             return sum(map(entry_bytes, entries))
-        return self._sum_before(low + len(entries)) - self._sum_before(low)
+        return self._sums[low + len(entries) - 1 - self._first] - self._sum_before(low)
 
     def bytes_from(self, low: int) -> int:
         """The size of all entries from ``low`` on, which must be in the window."""

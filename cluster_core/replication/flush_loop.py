@@ -252,7 +252,7 @@ class FlushLoop(ReplicaSet):
             self._note_joined(replica)
         if ready.role_changed:
             self._note_leader(replica)
-        if replica.owes_commit():
+        if replica.evaluation is not None and replica.owes_commit():
             self.tell_commit(replica)
         if replica.raft.has_ready():
             self.mark(replica)

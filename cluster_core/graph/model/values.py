@@ -129,6 +129,8 @@ def check_value(value: object, where: str = "") -> None:
 
 def problem_of(value: object) -> str | None:
     """Return the reason why ``value`` is invalid, or None."""
+    if type(value) is int and INT_MIN <= value <= INT_MAX:
+        return None
     check = _CHECKS.get(type(value))
     if check is not None:
         return check(value)

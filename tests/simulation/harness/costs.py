@@ -18,6 +18,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import cProfile
+import gc
 import math
 import random
 from collections import Counter
@@ -230,6 +231,7 @@ class _Meter:
         events, frames = self._events, self._frames = Counter(), []
         entries, profile = self._entries(), cProfile.Profile(subcalls=False, builtins=False)
         if with_calls:
+            gc.collect()  # or the finalizers of earlier runs would count
             profile.enable()
         try:
             yield events

@@ -294,7 +294,8 @@ class SnapshotReader:
             gather = make(self._reads, self.snapshot.point, limits, self.deadline)
             gather.is_lasting, gather.memory = self.is_lasting, self._memory
             self._gather = self._gather or gather
-        self._require_whole(self._gather)
+        if self._gather.scanned or self._gather.bound:
+            self._require_whole(self._gather)
         return self._gather
 
     def _require_whole(self, gather: ScatterGather, bound: str | None = None) -> None:
