@@ -105,12 +105,12 @@ def test_statements_wait_for_a_young_advance_but_not_for_a_stuck_one(monkeypatch
     play_cached(scenario, 0)
 
 
-def test_statements_wait_longer_for_an_advance_over_slow_links(monkeypatch):
+def test_statements_wait_longer_for_an_advance_over_slow_links():
     async def scenario(world):
         vertices = await populated(world)
         node = next(it for it in world.nodes if len(it.cluster.node.host.replicas) in (2, 3, 4))
         await cached(node)
-        monkeypatch.setattr(store, "PATIENCE_S_MIN", 0.05)
+        store.PATIENCE_S_MIN = 0.05  # play_cached restores it
         world.network.distance = lambda source, target: 0.04
         for vertex in vertices.values():
             await update(node, vertex, n=1)
