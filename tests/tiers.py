@@ -25,7 +25,6 @@ GATE_PROCESS_TESTS: Final = (
     "tests/app/bolt/test_programs.py",
     "tests/clients/python/test_client.py",
     "tests/dashboard/test_first_steps.py",
-    "tests/test_cluster_documents.py",
     "tests/test_http_api_document.py",
     # Faults, backups and upgrades.
     "tests/process/test_backups.py",
@@ -38,9 +37,18 @@ GATE_PROCESS_TESTS: Final = (
 FULL_TESTS: Final = (
     "tests/app/cli/test_completion.py",
     "tests/app/cli/test_export_formats.py",
+    "tests/app/importer/test_bulk_load.py",
+    "tests/app/shell/test_commands.py",
     "tests/benchmarks/",
+    "tests/cluster_core/columns/test_files.py::test_a_build_sorts_many_times",
+    "tests/cluster_core/query/test_pages.py",
     "tests/cluster_core/topology/membership/test_forming_schedules.py",
+    "tests/fuzz/test_members.py",
+    "tests/simulation/scenarios/test_backups.py::test_a_backup_survives_server_crashes",
+    "tests/simulation/scenarios/test_broken_links.py::test_a_connected_majority",
+    "tests/simulation/scenarios/test_cluster_simulation.py::test_a_cluster_without_faults",
     "tests/test_documents_claims.py",
+    "tests/test_tiers.py::test_only_a_waived_prerequisite",
 )
 
 
