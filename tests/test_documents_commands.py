@@ -26,6 +26,7 @@ _OURS: Final = re.compile(
     r"^(?:\$ )?(?:docker compose .*?exec (?:--?[\w-]+ )*node\d |kubectl exec \S+ -- )?"
     r"(kotoba(?:-cluster)? .*)$"
 )
+_UP_TO_A_PIPE: Final = re.compile(r"""(?:"[^"]*"|(?! [|>&]).)*""")
 
 
 def lines_of(document: Path) -> Iterator[str]:
@@ -54,7 +55,7 @@ def disarm(command: Any) -> None:
 def test_documented_commands_parse(
     text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    name, *arguments = shlex.split(re.split(r" [|>&]", text)[0], comments=True)
+    name, *arguments = shlex.split(_UP_TO_A_PIPE.match(text)[0], comments=True)
     monkeypatch.chdir(tmp_path)
     for word in arguments:  # file arguments must exist
         if re.fullmatch(r"[\w/]+\.(json|key|crt)", file := word.rpartition("=")[2]):
