@@ -156,7 +156,7 @@ sim: $(READY)
 
 # These seeds cover every mode: 8 is sharded, 10 has timed slices, 11 a tenant, and 12 an upgrade.
 sim-ci: $(READY)
-	@$(SIMULATE) --regressions --first 8 --count 6
+	@$(SIMULATE) --regressions --first 8 --count 6 --seconds 5
 
 sim-mutants: $(READY)
 	@$(SEEDED) -m tests.simulation.mutants
