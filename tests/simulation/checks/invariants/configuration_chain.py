@@ -34,6 +34,7 @@ class ConfigurationChain:
         self._ever: dict[GroupId, set[ReplicaId]] = {}
         self._followed: dict[GroupId, int] = {}
         self._changed: set[GroupId] = set()
+        self.founders: dict[GroupId, tuple[ReplicaId, ...]] = {}
         self._first: dict[GroupId, ReplicaId] = {}
 
     def check(self, replicas: list[ReplicaView]) -> None:
@@ -53,6 +54,7 @@ class ConfigurationChain:
             return  # its database is being dropped
         self.current[view.group] = Configuration.of(table.voters, table.learners)
         self._voters_min[view.group] = len(table.voters)
+        self.founders[view.group] = tuple(table.voters)
         self._ever[view.group] = set(table.members)
         self._first[view.group] = min(table.members)
 

@@ -38,6 +38,8 @@ class VotersRemember:
         """Assert that an added voter has a log: it caught up first, and no crash may undo that."""
         configuration = self._chain.current.get(view.group)
         if configuration is not None and view.last_written == 0:
+            if view.replica.id in self._chain.founders[view.group] and not view.replica.raft.term:
+                return  # it has voted from the start, and has not heard of its group yet
             votes = configuration.is_voter(view.replica.id) and self._chain.changed(view.group)
             assert not votes, f"group {view.group}: {view.node} votes, and has nothing"
 
