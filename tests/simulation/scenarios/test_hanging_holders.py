@@ -106,6 +106,15 @@ def test_a_holder_that_never_reaches_the_snapshot_delays_a_statement_once(kind, 
 
 
 @pytest.mark.parametrize("kind", STATEMENTS)
+def test_a_connected_holder_that_hangs_is_overtaken(kind):
+    async def scenario(world, holder, read):
+        with before_work(kind, holder, asyncio.Event().wait):
+            assert MOVED_S <= await read() < 2 * MOVED_S
+
+    with_a_holder(kind, scenario)
+
+
+@pytest.mark.parametrize("kind", STATEMENTS)
 def test_a_lost_request_or_answer_is_noticed_and_slow_work_is_awaited(kind):
     def lose_one(rpc, is_lost):
         send = rpc._send
@@ -133,7 +142,7 @@ def test_a_lost_request_or_answer_is_noticed_and_slow_work_is_awaited(kind):
         lose_one(sender, note)
         lose_one(holder.cluster.node.rpc, lambda *frame: frame[:3] in lost)
         assert 1 < await read() < MOVED_S
-        with before_work(kind, holder, lambda: asyncio.sleep(3 * MOVED_S)):
-            assert 3 * MOVED_S < await read() < 4 * MOVED_S
+        with before_work(kind, holder, lambda: asyncio.sleep(MOVED_S - 0.5)):
+            assert MOVED_S - 0.5 < await read() < MOVED_S
 
     with_a_holder(kind, scenario)
