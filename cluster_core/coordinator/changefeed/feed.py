@@ -193,6 +193,7 @@ class Feed:
         self._told_at = 0.0
         """The time at which the last Resolved was published."""
         self._tasks: set[asyncio.Task[None]] = set()
+        self._catching_up: set[Subscription] = set()
         router.rpc.serve(_PORTIONS, self._serve)
         router.rpc.serve(_PIECE, self._serve_piece)
 
@@ -287,7 +288,10 @@ class Feed:
         self._require_kept(since, "this reader")
 
     def _start_catching_up(self, subscription: Subscription) -> None:
-        spawn(self._catch_up(subscription), self._tasks)
+        """A subscriber that opens its database resumes before :meth:`run` finds it behind."""
+        if subscription not in self._catching_up:
+            self._catching_up.add(subscription)
+            spawn(self._catch_up(subscription), self._tasks)
 
     async def _catch_up(self, subscription: Subscription) -> None:
         try:
@@ -302,6 +306,8 @@ class Feed:
         except Exception as error:
             log.exception("catching up failed")
             subscription.fail(error)
+        finally:
+            self._catching_up.discard(subscription)
 
     async def _catch_up_some(self, subscription: Subscription) -> None:
         assert subscription.behind is not None
