@@ -1,7 +1,7 @@
 """Backlog of the column cache: an estimate of the time that its next advance will take.
 
-It is extrapolated from the local replicas. It decides only who waits for the cache, and never what
-the cache contains.
+It is extrapolated from the local replicas. It decides only who waits for the cache and when it
+catches up, never what it contains.
 """
 
 from __future__ import annotations
@@ -19,6 +19,10 @@ UNRESOLVED_WEIGHT: Final = 4
 """A change in an intent must first be committed and resolved."""
 DETACH_CHANGES: Final = 1_000
 """The assumed number of edges that a chunked deletion locks in a partition."""
+BURST_SHARE: Final = 0.02
+"""Writes are a *burst* while reading them would take this share of the time."""
+BURST_GAP_S: Final = 0.9
+"""A shorter pause does not end a burst."""
 
 
 class Backlog:
@@ -28,6 +32,17 @@ class Backlog:
         self._router = router
         self.cached = 0
         """The value of :meth:`applied` when the last complete advance began."""
+        self.is_in_burst = False
+        self._observed = 0.0, 0
+        self._burst_until = 0.0
+
+    def observe(self, now: float) -> None:
+        """Update :attr:`is_in_burst` from the rate of changes since the last call."""
+        (before, counted), applied = self._observed, self.applied()
+        self._observed = now, applied
+        if before and self._seconds(applied - counted) > BURST_SHARE * (now - before):
+            self._burst_until = now + BURST_GAP_S
+        self.is_in_burst = now < self._burst_until
 
     def applied(self) -> int:
         return sum([replica.changes_applied for replica in self._router.replicas.values()])

@@ -85,6 +85,7 @@ IDLE_S: Final = 60.0
 RECENT_S: Final = 10.0
 """A cache that was read so recently is advanced in the background once it is far behind."""
 FAR_BEHIND_S: Final = 0.02
+BURST_LOOK_S: Final = 0.25
 SHORT_ADVANCE_S: Final = 0.005
 """An advance that is expected to take longer is long work, and so is waiting for it."""
 TAIL_SHARE: Final = 2
@@ -177,6 +178,10 @@ class ColumnCache:
         """When the running build is expected to have read all partitions."""
         self._failed_s = 0.0
         """The duration of the builds since the last one that succeeded."""
+        self._built_s = 0.0
+        """The duration of that one."""
+        self._is_outdated = False
+        """True from the loss of a generation that fell too far behind until the next build."""
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._advance_began = 0.0
@@ -210,8 +215,10 @@ class ColumnCache:
 
     @property
     def is_in_use(self) -> bool:
-        """True while it holds or builds a generation, and so needs upkeep."""
-        return bool(self._current or self._building or self._budget.cached_bytes)
+        """True while it holds, builds or has to replace a generation, and so needs upkeep."""
+        return self._is_outdated or bool(
+            self._current or self._building or self._budget.cached_bytes
+        )
 
     @property
     def advancing_s(self) -> float:
@@ -424,6 +431,7 @@ class ColumnCache:
         except BaseException as error:
             is_stale = isinstance(error, _Superseded | HistoryCollected)
             if self._current is current and is_stale:
+                self._is_outdated = True
                 self._discard()
             elif self._current is current and current.generation.is_torn:
                 self._replace(None)
@@ -523,8 +531,10 @@ class ColumnCache:
             if is_large := self._source.has_large_graph():
                 await self._build_when_readable()
             while self._epoch() == epoch:
-                await asyncio.sleep(RETRY_S if is_default else RARE_LOOK_S)
+                look_s = RETRY_S if is_default else RARE_LOOK_S
+                await asyncio.sleep(BURST_LOOK_S if self.backlog.is_in_burst else look_s)
                 await self._keep_up()
+                await self._recover_from_writes()
                 if not (is_default or is_large) and self._is_idle():
                     is_large = self._source.has_large_graph()  # it may have grown
                     if not is_large:
@@ -535,6 +545,7 @@ class ColumnCache:
 
     async def _close_generation(self) -> None:
         """Free the memory and the open file. The next read opens the saved generation."""
+        self._is_outdated = False
         if (current := self._valid()) is not None:
             await self._save(current)
             if self._current is current and self._is_idle():
@@ -544,11 +555,14 @@ class ColumnCache:
         while self._valid() is None:
             await self._sweep()
             with suppress(KotobaError):
-                if asyncio.get_running_loop().time() >= self._paused_until:
-                    point = await self._now()
-                    if self._valid() is None and (building := self.build(point)):
-                        await asyncio.wait([building])
+                await self._build_if_missing()
             await asyncio.sleep(RETRY_S / 4)
+
+    async def _build_if_missing(self) -> None:
+        if asyncio.get_running_loop().time() >= self._paused_until:
+            point = await self._now()
+            if self._valid() is None and (building := self.build(point)):
+                await asyncio.wait([building])
 
     async def _now(self) -> ReadPoint:
         snapshot, _ = await self._queries.lasting(Freshness(), None, within(RETRY_S))
@@ -575,6 +589,22 @@ class ColumnCache:
         has_grown = current.generation.file.end != current.saved_end
         if is_due or (has_grown and now >= self._saved_at + SAVE_DERIVED_S):
             await self._save(current)
+
+    async def _recover_from_writes(self) -> None:
+        """Catch up or rebuild once heavy writing is over, so that the next reader need not.
+
+        The writes pay for a build: it must not take much longer than reading them would.
+        """
+        was_in_burst = self.backlog.is_in_burst
+        self.backlog.observe(asyncio.get_running_loop().time())
+        if self.backlog.is_in_burst or not (was_in_burst or self._is_outdated):
+            return
+        if (current := self._valid()) is not None:
+            await self._catch_up(current)
+        is_paid = self.backlog.committed_s() > max(SMALL_BUILD_S, self._built_s / 4)
+        if not self._current and is_paid and (self._is_outdated or self._source.has_large_graph()):
+            with suppress(KotobaError):
+                await self._build_if_missing()
 
     async def _catch_up(self, current: _Current) -> None:
         with suppress(KotobaError):
@@ -630,6 +660,7 @@ class ColumnCache:
         is_allowed = self.is_enabled and not self._is_closed and now >= self._paused_until
         if self._building is None and is_allowed:
             self._build_began = self._build_ends = now
+            self._is_outdated = False
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
 
@@ -649,7 +680,8 @@ class ColumnCache:
             )
             self._metrics.builds += 1
             self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
-            log.debug("built the column cache in %.2f s", loop.time() - self._build_began)
+            self._built_s, self._is_outdated = loop.time() - self._build_began, False
+            log.debug("built the column cache in %.2f s", self._built_s)
             self._start_deriving(current.generation)
         except DiskFull as error:
             if not self._metrics.is_too_large:

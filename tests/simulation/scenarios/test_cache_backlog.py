@@ -48,14 +48,34 @@ def test_a_cheap_statement_does_not_wait_behind_a_large_transaction():
 
 
 @pytest.mark.parametrize("is_recent", [True, False])
-def test_only_a_recently_read_cache_advances_in_the_background(is_recent):
+def test_only_a_recently_read_cache_advances_during_a_burst_of_writes(is_recent):
     async def scenario(world):
         node = await warm(world)
+        cache = node.cluster.node.default.statements.columns
         await asyncio.sleep(0 if is_recent else column_cache.RECENT_S)
-        written = await node.ask(lambda cluster: cluster.execute_cypher(BATCH))
-        await asyncio.sleep(2 * column_cache.RETRY_S)
-        watermark = node.cluster.node.default.statements.columns.latest.watermark
-        assert (watermark >= written.timestamp) == is_recent
+        written = []
+        for _ in range(5):
+            written.append(await node.ask(lambda cluster: cluster.execute_cypher(BATCH)))
+            await asyncio.sleep(0.4)
+        assert (cache.latest.watermark >= written[0].timestamp) == is_recent
+        await asyncio.sleep(2 * backlog.BURST_GAP_S)
+        assert cache.latest.watermark >= written[-1].timestamp
+
+    play(0, scenario, config=IDLE)
+
+
+@pytest.mark.parametrize(("last_build_s", "builds"), [(0, 2), (60, 1)])
+def test_a_cache_that_a_burst_outran_is_rebuilt_unasked_unless_that_costs_far_more(
+    last_build_s, builds
+):
+    async def scenario(world):
+        node = await warm(world)
+        node.cluster.node.default.statements.columns._built_s = last_build_s
+        await asyncio.sleep(column_cache.RECENT_S)
+        await stored_or_cached(node, "UNWIND range(1, 300) AS n CREATE (:Post)")
+        await asyncio.sleep(4)
+        assert node.cluster.node.column_metrics.builds == builds
+        assert await cached(node, "MATCH (p:Post) RETURN count(*)") == [300]
 
     play(0, scenario, config=IDLE)
 
