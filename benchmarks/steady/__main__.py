@@ -32,6 +32,7 @@ _READERS: Final = 8
 class Result:
     samples: list[Sample] = field(default_factory=list)
     seconds: float = 0.0
+    rounds: int = 0
 
 
 def measure(bench: Bench, name: str, seconds: float) -> Result:
@@ -44,6 +45,7 @@ def measure(bench: Bench, name: str, seconds: float) -> Result:
             began = time.monotonic()
             yield
             result.seconds += time.monotonic() - began
+            result.rounds += 1
 
     try:
         for _ in range(rounds):
@@ -97,12 +99,12 @@ def report(results: Mapping[str, Mapping[str, Result]]) -> Iterator[str]:
     for title, percent in (("Median", 50), ("p95", 95)):
         rows = []
         for load, name, run in runs:
-            rows.append([load, name, f"{run.seconds:.1f}"])
+            rows.append([load, name, f"{run.seconds / max(run.rounds, 1):.1f}"])
             for probe in PROBES:
                 ms = percentile(run.samples, probe, percent)
                 idle_ms = percentile(results["idle"][name].samples, probe, percent)
                 rows[-1].append(f"{ms:,.1f} ({ms / idle_ms:.1f})" if ms >= 0 else "no sample")
-        yield from table([f"{title}, ms (times idle)", "Database", "Seconds", *PROBES], rows)
+        yield from table([f"{title}, ms (times idle)", "Database", "Round, s", *PROBES], rows)
     for load, name, run in runs:
         yield from (f"{name}, {load}, {line}" for line in failures(run.samples))
 

@@ -9,12 +9,14 @@ import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import partial
+from itertools import pairwise
 from typing import Final
 from uuid import uuid4
 
 from benchmarks.cypher.shop import sizes, write_csv
 from benchmarks.steady.probes import Bench
 from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import why_unsettled
 
 __all__ = ["LOADS", "PORTABLE", "REPORT", "Load"]
 
@@ -73,10 +75,12 @@ def _index(bench: Bench, probed: _Probed, _seconds: float) -> None:
 
 
 def _import(bench: Bench, probed: _Probed, _seconds: float) -> None:
-    rows = [(uuid4().hex, n) for n in range(sizes(bench.scale)["Purchase"])]
-    file = write_csv(bench.kotoba.cluster.folder / "leads.csv", [("id:ID", "score:int"), *rows])
+    folder = bench.kotoba.cluster.folder
+    ids = [uuid4().hex for _ in range(sizes(bench.scale)["Purchase"])]
+    leads = write_csv(folder / "leads.csv", [("score:int", "id:ID"), *enumerate(ids)])
+    links = write_csv(folder / "links.csv", [(":START_ID", ":END_ID"), *pairwise(ids)])
     with probed():
-        bench.kotoba.command("import", "--again", f"--nodes=Lead={file}")
+        bench.kotoba.command("import", "--again", f"--nodes=Lead={leads}", f"--edges=NEXT={links}")
 
 
 def _cache(bench: Bench, probed: _Probed, _seconds: float) -> None:
@@ -125,8 +129,12 @@ def _rebalance(bench: Bench, probed: _Probed, _seconds: float) -> None:
     added.command[: added.command.index("-m")] = first[: first.index("-m")]
     cluster.start(added.node_id)
     cluster.wait_ready(_WAIT_S)
-    with probed():
-        cluster.wait_settled(_WAIT_S)
+    with probed(), Client(cluster.urls[0]) as client:
+        for _ in range(_WAIT_S):  # frequent status requests would be a load of their own
+            time.sleep(1)
+            if why_unsettled(client) is None:
+                return
+    raise TimeoutError("the replicas were not rebalanced")
 
 
 PORTABLE: Final[dict[str, tuple[Load, int]]] = {
