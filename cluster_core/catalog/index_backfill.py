@@ -171,7 +171,8 @@ class IndexBackfill:
             await _each(partitions, lambda one: one.validate(definition), GROUPS_MAX)
             partitions = [one for one in partitions if one.is_validated(definition.id)]
         elif not definition.unique:
-            await _each(partitions, lambda one: one.backfill(definition), GROUPS_MAX)
+            pacer = self._router.host.pacer
+            await _each(partitions, lambda one: one.backfill(definition, pacer), GROUPS_MAX)
         if not definition.unique:
             return
         try:

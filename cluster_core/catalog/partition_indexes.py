@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Container, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -24,6 +25,7 @@ from cluster_core.catalog.duplicates import (
 from cluster_core.catalog.index_cache import IndexCache
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.pacer import EVALUATION_REST, Pacer
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
@@ -58,7 +60,9 @@ from cluster_core.storage import keys, mvcc
 __all__ = ["Cursor", "PartitionIndexes"]
 
 ENTRIES_MAX: Final = 128
-"""Entities in one command of a backfill: a millisecond of evaluation, some 50 kB of log."""
+"""Entities in one command of a backfill: some 50 kB of log."""
+PACED_ENTRIES: Final = 48
+"""The same while clients read: about one time slice of evaluation."""
 
 CLEAR_MAX: Final = 1_000
 """Entries deleted by one command."""
@@ -220,38 +224,31 @@ class PartitionIndexes:
         found = mvcc.scan_newest(self._engine, begin, keys.after(prefix))
         return [user_key[-ID_BYTES:] for user_key, _, _ in islice(found, count)]
 
-    async def backfill(self, definition: IndexDefinition) -> None:
+    async def backfill(self, definition: IndexDefinition, pacer: Pacer) -> None:
         """Finish a non-unique index that has a cursor."""
         cursor = self.cursors[definition.id]
         for kind in cursor.kinds[cursor.kinds_done :]:
             while entities := self.labelled(kind, definition.label, cursor.after, ENTRIES_MAX):
-                await self._enter(definition, kind, entities)
+                await self._enter(definition, kind, entities, pacer)
                 cursor.after = entities[-1]
             cursor.kinds_done, cursor.after = cursor.kinds_done + 1, b""
         await self.move([definition], IndexState.READY)
 
     async def _enter(
-        self, definition: IndexDefinition, kind: int, entities: list[EntityId]
+        self, definition: IndexDefinition, kind: int, entities: list[EntityId], pacer: Pacer
     ) -> None:
         """Add the missing index entries of ``entities``, and wait until they are applied."""
-        evaluation = self.evaluation
         while entities:
+            is_paced = len(entities) > PACED_ENTRIES // 4 and pacer.is_active
+            some = entities[:PACED_ENTRIES] if is_paced else entities
             try:
-                draft = self._draft()
+                async with pacer.step(EVALUATION_REST) if is_paced else nullcontext():
+                    draft, count, locked = self._draft_entries(definition, kind, some)
             except Overloaded:
                 await asyncio.sleep(OVERLOAD_PAUSE_S)  # clients come first
                 continue
-            locked: list[EntityId] = []
-            records = _leading_records(evaluation, entities)
-            for entity, record in records:
-                if evaluation.locks.conflict(_locks_of(evaluation, kind, entity), b""):
-                    locked.append(entity)
-                    continue
-                key = missing_entry(evaluation, definition, kind, entity, record)
-                if key is not None:
-                    draft.write(key, PRESENT, draft.timestamp)
-            waits = [evaluation.locks.released(entity) for entity in locked[:1]]
-            if draft:
+            waits = [self.evaluation.locks.released(entity) for entity in locked[:1]]
+            if draft:  # in the same turn: the end of a step never yields
                 await self._propose(draft)
             if waits:
                 await asyncio.wait(waits, timeout=LOCK_WAIT_S)
@@ -259,7 +256,20 @@ class PartitionIndexes:
                     wait.cancel()
                     ignore_outcome(wait)
             await give_way()
-            entities = entities[len(records) :] + locked
+            entities = entities[count:] + locked
+
+    def _draft_entries(
+        self, definition: IndexDefinition, kind: int, entities: list[EntityId]
+    ) -> tuple[Draft, int, list[EntityId]]:
+        """Return the entries of some leading entities, their number, and those that are locked."""
+        evaluation, draft, locked = self.evaluation, self._draft(), []
+        records = _leading_records(evaluation, entities)
+        for entity, record in records:
+            if evaluation.locks.conflict(_locks_of(evaluation, kind, entity), b""):
+                locked.append(entity)
+            elif (key := missing_entry(evaluation, definition, kind, entity, record)) is not None:
+                draft.write(key, PRESENT, draft.timestamp)
+        return draft, len(records), locked
 
     async def validate(self, constraint: IndexDefinition) -> None:
         """Continue to check the existing entities against the rule of a constraint with a cursor.

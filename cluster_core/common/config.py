@@ -157,7 +157,7 @@ class ReplicationConfig:
     """The clock's ceiling is persisted this far ahead, so that it seldom costs a sync."""
     clock_offset_ms_max: int = 500
     snapshot_chunk_bytes: int = 256 << 10
-    """Snapshot data that sender and receiver hold in memory; a chunk takes each of them 2 ms."""
+    """Snapshot data that sender and receiver hold in memory."""
     snapshot_bytes_per_s: int = _setting(64 << 20, Subject.STORAGE, ge=1_024)
     """Total rate at which this server receives snapshots, for replicas that are new or too far
     behind.

@@ -28,6 +28,7 @@ from cluster_core.common.tenants import OWNER
 
 __all__ = [
     "LOCK_HOLDERS",
+    "REQUEST",
     "SCHEDULER",
     "Request",
     "Scheduler",
@@ -62,7 +63,7 @@ LOCK_HOLDERS: Final = "(lock holders)"
 
 SCHEDULER: Final[ContextVar[Scheduler | None]] = ContextVar("scheduler", default=None)
 """Overrides that of the event loop, where several simulated processes share one loop."""
-_REQUEST: Final[ContextVar[Request | None]] = ContextVar("request", default=None)
+REQUEST: Final[ContextVar[Request | None]] = ContextVar("request", default=None)
 _OF_LOOP: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, Scheduler]] = WeakKeyDictionary()
 
 
@@ -76,12 +77,12 @@ def scheduler() -> Scheduler:
 
 async def give_way(queue: str = "") -> None:
     """End a slice of work, and return when the next may start."""
-    await scheduler().give_way(_REQUEST.get(), queue)
+    await scheduler().give_way(REQUEST.get(), queue)
 
 
 def lose_priority() -> None:
     """Make the running request long. One that waits for long work must not hold that work up."""
-    if (request := _REQUEST.get()) is not None:
+    if (request := REQUEST.get()) is not None:
         scheduler().demote(request)
 
 
@@ -100,7 +101,7 @@ class Request:
     def __enter__(self) -> None:
         own = self._scheduler = SCHEDULER.get() or scheduler()
         own._short[self] = own.steady_s() if own._is_active else None
-        self._token = _REQUEST.set(self)
+        self._token = REQUEST.set(self)
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not GeneratorExit:  # an abandoned coroutine is closed in another context
@@ -108,7 +109,7 @@ class Request:
                 own.demote(self)
             else:
                 own._short.pop(self, None)
-            _REQUEST.reset(self._token)
+            REQUEST.reset(self._token)
 
 
 def _loop_time() -> float:

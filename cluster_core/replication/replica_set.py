@@ -16,6 +16,7 @@ from typing import Final
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.pacer import Pacer
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, Random
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
@@ -55,6 +56,7 @@ class ReplicaSet(ABC):
         """The replicas that are not quiescent, and those that became so since the last tick."""
         self._watches: list[Watch] = []
         self._scopes: dict[GroupId, Scope] = {}
+        self.pacer: Final = Pacer()
         self.record_cache: Final = RecordCache(
             engine, config.storage.cache_bytes_max, memory, lambda: clock.latest
         )

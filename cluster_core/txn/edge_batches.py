@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -53,6 +54,13 @@ EDGES_MIN: Final = 8
 
 EDGES_MAX: Final = 5_000
 """If all have the same source, its partition evaluates them in one turn of about 50 ms."""
+
+PACED_EDGES: Final = 1_000
+PACED_REST: Final = 2.0
+PACED_FRACTION: Final = 0.3
+"""While clients read, bundles have at most so many edges, and each is followed by a rest of so many
+times its duration, for at most this fraction of a batch's time (``common/pacer.py``).
+"""
 
 FEW_EDGES: Final = 128
 """Bundles shrink to no fewer edges. A batch with no more is never postponed, because individual
@@ -107,6 +115,7 @@ class _Batch:
     deadline: float
     retry_until: float
     may_postpone: bool
+    paced_until: float
     pause_s: float = RETRY_DELAY_S
     leaderless: list[list[_Edge]] = field(default_factory=list)
     done: Bundled = field(default_factory=Bundled)
@@ -162,7 +171,13 @@ class Bundles:
             return Bundled()
         queue = deque(await self._cut(items))
         may_postpone = sum(map(len, queue)) > FEW_EDGES
-        batch = _Batch(queue, deadline, part_way(deadline, RETRY_FRACTION), may_postpone)
+        batch = _Batch(
+            queue,
+            deadline,
+            part_way(deadline, RETRY_FRACTION),
+            may_postpone,
+            part_way(deadline, PACED_FRACTION),
+        )
         await self._drain(batch)
         for _ in range(ELECTION_WAITS):
             leaderless = [edge for edges in batch.leaderless for edge in edges]
@@ -175,15 +190,19 @@ class Bundles:
         return batch.done
 
     async def _drain(self, batch: _Batch) -> None:
+        pacer = self._router.host.pacer
         while batch.queue:
             edges = batch.queue.popleft()
-            if len(edges) > self._edges_max:
-                batch.queue.appendleft(edges[self._edges_max :])
-                edges = edges[: self._edges_max]
+            is_paced = batch.may_postpone and pacer.is_active and within(0) < batch.paced_until
+            edges_max = min(self._edges_max, PACED_EDGES) if is_paced else self._edges_max
+            if len(edges) > edges_max:
+                batch.queue.appendleft(edges[edges_max:])
+                edges = edges[:edges_max]
             lost = await self._without_leader(edges, min(batch.deadline, within(FIND_LEADER_S)))
             leaderless, led = _split(edges, lost)
             batch.leaderless.append(leaderless)
-            await self._commit(led, batch)
+            async with pacer.step(PACED_REST, batch.paced_until) if is_paced else nullcontext():
+                await self._commit(led, batch)
 
     async def _cut(self, items: Sequence[Item]) -> list[list[_Edge]]:
         bundles: list[list[_Edge]] = []

@@ -10,11 +10,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterator, Sequence
+from contextlib import nullcontext
 from enum import Enum, auto
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import part_way
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.pacer import EVALUATION_REST
 from cluster_core.common.ports import Random
 from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.time_slice import TimeSlice
@@ -78,6 +81,12 @@ JOBS_PER_TURN: Final = 500
 """Operations evaluated or begun between yields, at 20 to 100 µs each. A batch of 10,000 at once
 would delay heartbeats by most of a second. Smaller batches still share their entries and frames.
 """
+
+BULK_JOBS_MIN: Final = 200
+PACED_JOBS: Final = 48
+"""While clients read, a batch of at least the minimum is evaluated in paced steps of this size."""
+PACED_FRACTION: Final = 0.3
+"""It is paced for at most this fraction of its time."""
 
 PASS_ENTRIES: Final = 1_000
 """Edge tombstones skipped between yields, in 1 to 2 ms. A vertex may have had a million edges,
@@ -233,13 +242,18 @@ class Executor:
         for job in jobs:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
         waits: list[asyncio.Future[None]] = []
-        unpaused = 0
+        unpaused, pacer = 0, self._router.host.pacer
+        is_paced = len(jobs) >= BULK_JOBS_MIN and pacer.is_active
+        paced_until = part_way(deadline, PACED_FRACTION) if is_paced else 0.0
         for group, members in by_group.items():
-            for portion, work in self._portions(group, members):
+            for portion, work in self._portions(
+                group, members, PACED_JOBS if is_paced else JOBS_PER_TURN
+            ):
                 if unpaused and unpaused + work > JOBS_PER_TURN:
                     await give_way(LOCK_HOLDERS)
                     unpaused = 0
-                begun_here = self._begin_group(group, portion, deadline, durable_here)
+                async with pacer.step(EVALUATION_REST, paced_until) if is_paced else nullcontext():
+                    begun_here = self._begin_group(group, portion, deadline, durable_here)
                 waits.append(asyncio.ensure_future(begun_here))
                 unpaused += work
         blocked = [job for job in jobs if job.blocked_by is not None]
@@ -250,14 +264,16 @@ class Executor:
         await asyncio.gather(*waits)
         return blocked + [job for job in begun if job.again]
 
-    def _portions(self, group: GroupId, jobs: list[_Job]) -> Iterator[tuple[list[_Job], int]]:
+    def _portions(
+        self, group: GroupId, jobs: list[_Job], work_max: int
+    ) -> Iterator[tuple[list[_Job], int]]:
         """Cut ``jobs`` into the portions of one turn, each with its work in plain jobs."""
         begin = work = 0
         for end, job in enumerate(jobs, 1):
             work += 1
             if isinstance(operation := job.item.operation, (UpdateNode, UpdateEdge)):
                 work += self._stored_work(group, operation.digest) // _RECORD_WORK_PER_JOB
-            if work >= JOBS_PER_TURN or end == len(jobs):
+            if work >= work_max or end == len(jobs):
                 yield jobs[begin:end], work
                 begin, work = end, 0
 

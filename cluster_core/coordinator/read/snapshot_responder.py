@@ -32,6 +32,8 @@ class RoundRequest(msgspec.Struct, array_like=True, frozen=True):
     timestamp: Timestamp
     hold_ms: int
     known: int
+    is_for_clients: bool = False
+    """False for background readers, which do not slow bulk work (``common/pacer.py``)."""
 
 
 class RoundResponse(msgspec.Struct, array_like=True, frozen=True):
@@ -112,6 +114,8 @@ class SnapshotResponder:
 
     def _serve_request(self, peer: NodeId, request_id: int, body: bytes) -> None:
         request = _decode_request(body)
+        if request.is_for_clients:
+            self._host.pacer.note_read()
         response = self.respond((peer, request.number), request.timestamp, request.hold_ms / 1000)
         if response is None:
             error = NoLeader("the clock waits for its ceiling to be on disk")

@@ -68,6 +68,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduler import REQUEST
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_delegation import Delegator, RemoteReaders
@@ -148,6 +149,7 @@ class SnapshotRounds:
         """
         future: asyncio.Future[Snapshot] = asyncio.get_running_loop().create_future()
         self._ticket += 1
+        self.runner.has_clients |= REQUEST.get() is not None
         self._readers.append(_Reader(self._ticket, future, deadline))
         self._start()
         try:
@@ -170,6 +172,7 @@ class SnapshotRounds:
         return self._has_failed and self._reading is not None
 
     def _on_remote_reader(self) -> None:
+        self.runner.has_clients = True  # only frequent readers delegate
         if not self._is_closed:
             self._start()
 

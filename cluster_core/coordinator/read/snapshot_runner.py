@@ -129,6 +129,8 @@ class SnapshotRunner:
         self._rpc = router.rpc
         self._host = router.host
         self._clock = clock
+        self.has_clients = False
+        """True if a client's request has begun to wait since the last round."""
         self._responder = responder
         self._on_response = on_response
         self._on_ticket = on_ticket
@@ -243,10 +245,15 @@ class SnapshotRunner:
         # of the request would let it write above T before it holds anything.
         for peer in sorted(self._to_ask()):
             known = self._leaders.known_version(peer)
-            request = RoundRequest(round_.number, timestamp, int(hold_s * 1000), known)
+            request = RoundRequest(
+                round_.number, timestamp, int(hold_s * 1000), known, self.has_clients
+            )
             answer = self._rpc.ask(peer, "snapshot", _encode(request), deadline=within(PATIENCE_S))
             round_.asked.add(peer)
             answer.add_done_callback(partial(self._answered, round_, peer))
+        if self.has_clients:
+            self._host.pacer.note_read()
+            self.has_clients = False
         own = self._responder.respond((self._router.node_id, round_.number), timestamp, hold_s)
         self._take(round_, self._router.node_id, own)
         patience = asyncio.get_running_loop().call_later(hold_s or patience_s, _give_up, round_)

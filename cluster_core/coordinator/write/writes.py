@@ -90,7 +90,7 @@ from cluster_core.txn.items import Item, TransactionItem
 
 __all__ = ["Writes"]
 
-OPERATIONS_PER_TURN: Final = 500
+OPERATIONS_PER_TURN: Final = 150
 """Operations of a batch validated and placed between yields, at about 10 µs each."""
 
 BATCH_COST_MAX: Final = 2_000

@@ -209,6 +209,7 @@ class SegmentReader:
         page = draft.page
         async with state.pace.turn(step.share):
             total = _sum_of(page)
+        async with state.pace.turn(step.share):
             name, packed = encode_page(page)
         if step.wanted == "send":
             return SegmentResult(

@@ -15,12 +15,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from hashlib import sha256
 from typing import Final
 
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.pacer import EVALUATION_REST, Pacer
 from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, title_of
 from cluster_core.common.wire import UNREADABLE
@@ -57,6 +60,11 @@ RETRY_TIMEOUT_S: Final = 30.0
 """A transfer to a silent receiver is abandoned after this long, because the frozen view and the
 retained log occupy disk space.
 """
+
+PAIRS_PER_TURN: Final = 512
+
+LAG_S_MAX: Final = 2.0
+"""A voter that has been behind for longer may have failed."""
 
 POLL_S: Final = 0.1
 """The interval at which the receiver is polled during installation."""
@@ -165,7 +173,9 @@ class Sender:
             offer,
         )
         chunks = _chunks(frozen, self._config.snapshot_chunk_bytes)
-        return _Outgoing(replica, header, configuration, chunks, self._channel_to(node))
+        return _Outgoing(
+            replica, header, configuration, chunks, self._channel_to(node), target, self._host.pacer
+        )
 
 
 class _Outgoing:
@@ -178,6 +188,8 @@ class _Outgoing:
         configuration: bytes,
         chunks: Iterator[bytes],
         channel: Channel,
+        target: ReplicaId,
+        pacer: Pacer,
     ) -> None:
         self.header = header
         self.arrived_bytes = 0
@@ -185,6 +197,8 @@ class _Outgoing:
         self._configuration = configuration
         self._chunks = chunks
         self._channel = channel
+        self._target = target
+        self._pacer = pacer
 
     async def run(self) -> None:
         """Send until the receiver has installed the snapshot, or turns out not to need it."""
@@ -194,7 +208,7 @@ class _Outgoing:
         log.debug("group %d: a snapshot at %d leaves", header.offer.group, header.offer.index)
         of_all = sha256()
         number = 0
-        for pairs in self._chunks:
+        while pairs := await self._next_chunk():
             checksum = sha256(pairs).digest()
             of_all.update(checksum)
             if (await self._ask(Chunk(header, number, checksum, pairs))).installed:
@@ -204,6 +218,15 @@ class _Outgoing:
         finish = Finish(header, number, of_all.digest())
         while not (await self._ask(finish)).installed:  # noqa: ASYNC110 (elsewhere)
             await asyncio.sleep(POLL_S)
+
+    async def _next_chunk(self) -> bytes | None:
+        chunk = next(self._chunks, None)
+        while chunk == b"":
+            await give_way()
+            is_paced = _is_spare(self._replica, self._target)
+            async with self._pacer.step(EVALUATION_REST) if is_paced else nullcontext():
+                chunk = next(self._chunks, None)
+        return chunk
 
     async def _ask(self, request: Request, *, patient: bool = True) -> Position:
         """Send one request. With ``patient``, retry while the receiver is unreachable or full.
@@ -228,8 +251,20 @@ class _Outgoing:
             raise NotLeading
 
 
+def _is_spare(leader: Replica, target: ReplicaId) -> bool:
+    """True if the group tolerates a failure without ``target``, so that its copy is not urgent."""
+    voters, now = leader.raft.voters, asyncio.get_running_loop().time()
+    if not leader.is_leader or target in voters or len(voters) < 3:
+        return False
+    followers = (voter for voter in voters if voter != leader.id)
+    return all(leader.level_since(voter, now) > now - LAG_S_MAX for voter in followers)
+
+
 def _chunks(frozen: list[Scan], bytes_max: int) -> Iterator[bytes]:
-    """Encode a frozen view in chunks that exceed ``bytes_max`` by at most one pair."""
+    """Encode a frozen view in chunks that exceed ``bytes_max`` by at most one pair.
+
+    An empty one marks the end of a time slice.
+    """
     pairs: list[bytes] = []
     size = 0
     for scan in frozen:
@@ -239,5 +274,7 @@ def _chunks(frozen: list[Scan], bytes_max: int) -> Iterator[bytes]:
             if size >= bytes_max:
                 yield encode_pairs(pairs)
                 pairs, size = [], 0
+            elif not len(pairs) % (2 * PAIRS_PER_TURN):
+                yield b""
     if pairs:
         yield encode_pairs(pairs)

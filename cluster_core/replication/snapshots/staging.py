@@ -20,6 +20,7 @@ import msgspec
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine
 from cluster_core.common.scheduler import give_way
+from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed
 from cluster_core.raft.messages import SnapshotOffer
@@ -29,6 +30,7 @@ from cluster_core.storage import keys
 
 __all__ = ["Manifest", "Staging"]
 
+_PAIRS_PER_TURN: Final = 1_000
 _CHECKSUM_BYTES: Final = 32
 
 Write = Callable[[Batch], None]
@@ -123,7 +125,7 @@ class Staging:
         self._begin_replacing(prefix, keeps_log)
         for number in range(self.next):
             batch = self._engine.batch()
-            self._put_chunk(batch, number, prefix)
+            await self._put_chunk(batch, number, prefix)
             self._write(batch)
             await self._synced()
         batch = self._engine.batch()
@@ -144,14 +146,15 @@ class Staging:
             batch.delete_range(family, prefix, keys.after(prefix))
         self._write(batch)
 
-    def _put_chunk(self, batch: Batch, number: int, prefix: bytes) -> None:
+    async def _put_chunk(self, batch: Batch, number: int, prefix: bytes) -> None:
         checksum, encoded = self._chunk(number)
         if not is_intact(encoded, checksum):
             raise StorageFailed(f"the disk has changed a staged snapshot of group {self.group}")
         pairs = iter(decode_pairs(encoded))
-        for key, value in zip(pairs, pairs, strict=True):
-            assert key.startswith(prefix), "a snapshot holds its own group"
-            batch.put(GATHERED if key[2:3] == keys.GATHERED else DATA, key, value)
+        async for some in in_slices(zip(pairs, pairs, strict=True), _PAIRS_PER_TURN):
+            for key, value in some:
+                assert key.startswith(prefix), "a snapshot holds its own group"
+                batch.put(GATHERED if key[2:3] == keys.GATHERED else DATA, key, value)
 
     def _chunk(self, number: int) -> tuple[bytes, bytes]:
         value = self._engine.get(RAFT, keys.staged_chunk(self.group, number))

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
+import pytest
+
 from cluster_core.common.ports import DATA
 from cluster_core.replication.snapshots.messages import decode_pairs
-from cluster_core.replication.snapshots.sender import _chunks
+from cluster_core.replication.snapshots.sender import PAIRS_PER_TURN, _chunks, _is_spare
 from cluster_core.storage.memory import MemoryEngine
 
 CHUNK_BYTES = 1_000
@@ -53,3 +57,21 @@ def test_concurrent_writes_are_not_in_the_snapshot() -> None:
     engine.write(batch)
     seen += [pair for chunk in chunks for pair in pairs_of(chunk)]
     assert [key for key, _ in seen] == [b"0000", b"0001", b"0002", b"0003"]
+
+
+def test_a_chunk_of_many_pairs_is_read_in_time_slices() -> None:
+    engine = engine_with([1] * (2 * PAIRS_PER_TURN + 1))
+    *pauses, chunk = _chunks([engine.scan(DATA, b"", b"\xff")], 1 << 20)
+    assert pauses == [b"", b""]
+    assert pairs_of(chunk) == list(engine.scan(DATA, b"", b"\xff"))
+
+
+@pytest.mark.parametrize(
+    ("lags", "is_spare"),
+    [({2: 0, 3: 1}, True), ({2: 0, 3: 9}, False), ({2: 0}, False), ({2: 0, 4: 0}, False)],
+    ids=["healthy", "a voter has failed", "too few voters", "the target is a voter"],
+)
+async def test_a_copy_that_restores_redundancy_is_not_paced(lags, is_spare) -> None:
+    leader = SimpleNamespace(id=1, is_leader=True, raft=SimpleNamespace(voters={1, *lags}))
+    leader.level_since = lambda voter, now: now - lags[voter]
+    assert _is_spare(leader, 4) == is_spare

@@ -1,0 +1,72 @@
+"""Pacer: slows bulk work down while clients read anywhere in the cluster.
+
+The scheduler (``scheduler.py``) is not enough for index builds, imports and rebalancing. They run
+on all servers at once, and half of their cost is replication, which never gives way. A strong read
+needs a response from each of those servers. So while snapshot rounds for clients keep arriving, a
+server runs one small *step* of bulk work at a time, and rests in proportion to its duration.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Final
+
+from cluster_core.common.scheduler import LOCK_HOLDERS, give_way, lose_priority, scheduler
+
+__all__ = ["EVALUATION_REST", "Pacer"]
+
+READS_MIN: Final = 4
+WINDOW_S: Final = 2.0
+"""Bulk work is paced if there were so many reads in this time."""
+EVALUATION_REST: Final = 5.0
+"""The rest after a step that only evaluates and proposes. Its replication fills a third of that."""
+REST_S_MAX: Final = 1.0
+"""A step during which the process was paused, or a leader was missing, was not work."""
+
+
+class Pacer:
+    """The bulk work of one server."""
+
+    def __init__(self) -> None:
+        self._reads = deque([-math.inf], READS_MIN)
+        self._turn = asyncio.Lock()
+
+    def note_read(self) -> None:
+        """Count a snapshot round for a client, of this server or another."""
+        self._reads.append(asyncio.get_running_loop().time())
+
+    @property
+    def is_active(self) -> bool:
+        return asyncio.get_running_loop().time() < self._reads[0] + WINDOW_S
+
+    @asynccontextmanager
+    async def step(self, rest: float, until: float | None = None) -> AsyncIterator[None]:
+        """Run a step, and delay the next by ``rest`` times its duration.
+
+        No step waits beyond ``until``, so that pacing cannot make a request miss its deadline.
+        """
+        if not (self.is_active and await self._take_turn(until)):
+            yield
+            return
+        steady_s, began = scheduler().steady_s, None
+        loop = asyncio.get_running_loop()
+        try:
+            await give_way(LOCK_HOLDERS)
+            began = steady_s()
+            yield
+        finally:
+            rest_s = 0.0 if began is None else min(rest * (steady_s() - began), REST_S_MAX)
+            if not loop.is_closed():
+                loop.call_later(rest_s, self._turn.release)
+
+    async def _take_turn(self, until: float | None) -> bool:
+        lose_priority()
+        try:
+            async with asyncio.timeout_at(until):
+                return await self._turn.acquire()
+        except TimeoutError:
+            return False

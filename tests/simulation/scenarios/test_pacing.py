@@ -1,0 +1,61 @@
+"""Tests that every server paces its bulk work while clients read, and that the work stays right."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import pairwise
+
+import pytest
+
+from cluster_core.common.pacer import Pacer
+from cluster_core.common.scheduler import REQUEST
+from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, CreateNode
+from cluster_core.txn import edge_batches, executor
+from tests.simulation.harness.world import play
+from tests.simulation.schedules.column_cache import stored_or_cached
+from tests.simulation.schedules.steps import IDLE, settle
+
+pytestmark = [pytest.mark.simulation, pytest.mark.slow]
+
+NODES = 200
+
+
+@pytest.mark.parametrize("has_clients", [True, False])
+def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatch, has_clients):
+    turns, take_turn = [], Pacer._take_turn
+    monkeypatch.setattr(Pacer, "_take_turn", lambda *given: turns.append(1) or take_turn(*given))
+    monkeypatch.setattr(executor, "BULK_JOBS_MIN", 20)
+    monkeypatch.setattr(edge_batches, "PACED_EDGES", 80)
+
+    async def read(cluster):
+        if not has_clients:
+            REQUEST.set(None)  # as in a background task
+        await cluster.execute_cypher("MATCH (n:Other) RETURN n")
+
+    async def scenario(world):
+        await settle(world)
+        reader, writer, _ = world.nodes
+
+        async def paced(work):
+            for _ in range(4):
+                await reader.ask(read)
+            await asyncio.sleep(0.05)
+            assert {node.cluster.node.host.pacer.is_active for node in world.nodes} == {has_clients}
+            turns.clear()
+            result = await writer.ask(work)
+            assert (len(turns) > 1) == has_clients
+            return result
+
+        async def index(cluster):
+            await cluster.execute_cypher("CREATE INDEX FOR (n:N) ON (n.k)")
+            await cluster.execute_cypher("CALL db.awaitIndexes()")
+
+        nodes = [BatchOperation(CreateNode(("N",), {"k": k})) for k in range(NODES)]
+        made = await paced(lambda cluster: cluster.execute_batch(nodes))
+        edges = [BatchOperation(CreateEdge("T", a.digest, b.digest)) for a, b in pairwise(made)]
+        await paced(lambda cluster: cluster.execute_batch(edges))
+        await paced(index)
+        seek = "MATCH (a:N)-->() USING INDEX a:N(k) WHERE a.k >= 0 SET a.seen = true RETURN a.k"
+        assert await stored_or_cached(reader, seek) == list(range(NODES - 1))
+
+    play(0, scenario, config=IDLE)
