@@ -1,4 +1,4 @@
-"""Column cache lifecycle: builds generations, advances them, and keeps them within their budget.
+"""Column cache lifecycle: decides when generations serve, advance, are built and are dropped.
 
 The cache holds the whole graph, including partitions that this server does not replicate. If that
 exceeds its budget, it keeps only their topology (``sharding.py``). It is filled by pulling
@@ -21,24 +21,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
-from collections.abc import Callable, Coroutine, Iterable
-from contextlib import aclosing, closing, suppress
-from copy import copy
-from dataclasses import dataclass
-from functools import partial
-from itertools import starmap
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
-from cluster_core.columns import compaction
 from cluster_core.columns.budget import CacheBudget
-from cluster_core.columns.builder import Builder
-from cluster_core.columns.data_file import CacheFailed, DiskFull, NoRoom
-from cluster_core.columns.generation import Generation, Version, WantedGather, WantedIndex
+from cluster_core.columns.data_file import CacheFailed, DiskFull
+from cluster_core.columns.generation import Generation, WantedGather, WantedIndex
 from cluster_core.columns.pool import CachePool
 from cluster_core.columns.saved import SavedGenerations
-from cluster_core.columns.shard import Shard
-from cluster_core.columns.table import TAIL_ROW_BYTES
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
@@ -46,25 +37,23 @@ from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.scheduler import Request, give_way, lose_priority
 from cluster_core.common.supervision import spawn
-from cluster_core.common.time_slice import TimeSlice, in_slices
-from cluster_core.common.types import NodeId, Partition, Timestamp
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.types import Partition
 from cluster_core.coordinator.derived.backlog import Backlog
+from cluster_core.coordinator.derived.cache_advance import SLICE_US, Advancer, Current, Superseded
+from cluster_core.coordinator.derived.cache_builds import Builds
 from cluster_core.coordinator.derived.gathers import GatherClient, GatherServer
 from cluster_core.coordinator.derived.sharding import Sharding
-from cluster_core.coordinator.derived.version_arrays import versions_in, visible_in
 from cluster_core.coordinator.derived.version_source import (
     ChangeCursor,
-    PartitionState,
     VersionSource,
 )
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
-from cluster_core.errors import HistoryCollected, KotobaError, OutcomeUnknown
-from cluster_core.graph.model.records import VERTEX, record_kind, split_edge
+from cluster_core.errors import HistoryCollected, KotobaError
 from cluster_core.query.cached_scans import CachedGather
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import QueryHost, ReadPoint
-from cluster_core.scan.scatter_gather import together
 
 __all__ = ["ColumnCache", "History"]
 
@@ -88,30 +77,14 @@ FAR_BEHIND_S: Final = 0.02
 BURST_LOOK_S: Final = 0.25
 SHORT_ADVANCE_S: Final = 0.005
 """An advance that is expected to take longer is long work, and so is waiting for it."""
-TAIL_SHARE: Final = 2
-TAIL_BYTES_MIN: Final = 4 << 20
-"""The tail may take the budget divided by the share, or at least this. It is compacted at half."""
 DISK_RESERVES: Final = 2
 """The files are written while so many times the disk reserve is free, and deleted at half that."""
 SMALL_BUILD_S: Final = 0.1
 """A statement waits this long for a build that has just begun, however cheap the statement is."""
-FOLLOWER_S_MAX: Final = 1.0
-"""The timeout of an advance that reads remote followers, which may lag far behind."""
-LEADERS_ONLY_S: Final = 30.0
-"""After such an advance has failed, remote partitions are read from their leaders for this long."""
 RESHARD_S: Final = 5.0
 """A generation is rebuilt for other partitions once these have not changed for this long."""
 GATHER_PATIENCE_S: Final = 0.2
 """A peer's gather waits this long for the cache, and is then answered from the store."""
-_SLICE_US: Final = 1_000
-_CHANGES_PER_TURN: Final = 200
-_TYPES_PER_TURN: Final = 2_000
-
-_Read = Callable[[NodeId, list[Partition]], Coroutine[None, None, None]]
-
-
-class _Superseded(Exception):
-    """A generation cannot be advanced, because its tail is full or a mode has changed."""
 
 
 class History(NamedTuple):
@@ -121,21 +94,6 @@ class History(NamedTuple):
     """That of :class:`ChangeCursor`."""
     quarantine_changes: Callable[[], int]
     """The part of the epoch that starts at 0 again after a restart."""
-
-
-@dataclass(slots=True)
-class _Current:
-    """A generation, and how far it has read."""
-
-    generation: Generation
-    cursor: ChangeCursor
-    point: ReadPoint
-    """The snapshot at the watermark."""
-    owner: bytes
-    is_full: bool = False
-    """The tail is due for compaction."""
-    saved_end: int = -1
-    """The end of its file when it was last saved."""
 
 
 class ColumnCache:
@@ -170,12 +128,22 @@ class ColumnCache:
         self._metrics = metrics
         reserved = DISK_RESERVES * disk_reserve_bytes
         self._budget = CacheBudget(memory, bytes_max, reserved, metrics, self._give_up, pool)
+        self._advancer = Advancer(source, self._budget)
+        self._builds = Builds(
+            source,
+            self._advancer,
+            files,
+            self._budget,
+            sharding,
+            metrics,
+            partitions=router.partitions,
+            database=database,
+            new_cursor=lambda: ChangeCursor(router, self._epoch),
+            now=self._now,
+        )
         self._read_at = 0.0
-        self._current: _Current | None = None
+        self._current: Current | None = None
         self._building: asyncio.Task[None] | None = None
-        self._build_began = 0.0
-        self._build_ends = 0.0
-        """When the running build is expected to have read all partitions."""
         self._failed_s = 0.0
         """The duration of the builds since the last one that succeeded."""
         self._built_s = 0.0
@@ -185,20 +153,12 @@ class ColumnCache:
         self._paused_until = 0.0
         self._advancing: asyncio.Task[bool] | None = None
         self._advance_began = 0.0
-        self._progress = 0
-        """The number of pages that advances have read, and of slices that they have appended."""
-        self._leaders_until = 0.0
         self._deriving: asyncio.Task[None] | None = None
         self._saved_at = 0.0
         self._refreshed_at = 0.0
         self._is_closed = False
         self._wanted: tuple[frozenset[Partition] | None, float] = None, 0.0
         """The partitions that the cache should hold, and since when."""
-        self._held: frozenset[Partition] | None = None
-        """The partitions of the last generation, even if that has been closed."""
-        self._measured_bytes = 0.0
-        self._skew = 1.0
-        """The factor by which extrapolation underestimates the whole base."""
 
     @property
     def metrics(self) -> ColumnCacheMetrics:
@@ -329,8 +289,8 @@ class ColumnCache:
             if current is None:
                 if has_built or (building := self.build(point)) is None:
                     return None
-                until = max(deadline, self._build_began + SMALL_BUILD_S)
-                if self._build_ends > until:
+                until = max(deadline, self._builds.began + SMALL_BUILD_S)
+                if self._builds.ends > until:
                     return None
                 lose_priority()
                 await asyncio.wait([building], timeout=max(until - loop.time(), 0))
@@ -364,15 +324,15 @@ class ColumnCache:
         if patience_s and self.backlog.expected_s(point) > SHORT_ADVANCE_S:
             lose_priority()
         while True:
-            progress = self._progress
+            progress = self._advancer.progress
             await asyncio.wait([advancing], timeout=max(deadline - now(), 0))
-            if progress == self._progress or deadline >= limit:
+            if progress == self._advancer.progress or deadline >= limit:
                 return deadline
             deadline = min(now() + patience_s, limit)
             if advancing.done():
                 return deadline
 
-    def _valid(self) -> _Current | None:
+    def _valid(self) -> Current | None:
         """Return the current generation, unless it is damaged or rule 3 drops it."""
         if (current := self._current) is None:
             return None
@@ -389,7 +349,7 @@ class ColumnCache:
             return True
         return point.timestamp >= max(generation.floor, self._router.kept_since())
 
-    def _replace(self, current: _Current | None) -> None:
+    def _replace(self, current: Current | None) -> None:
         if self._current is not None:
             self._budget.others.add(self._current.generation)
         if self._deriving is not None:
@@ -413,12 +373,12 @@ class ColumnCache:
 
     # Advancing. It runs in a task of its own, so that a statement's timeout cannot tear it.
 
-    def _start_advancing(self, current: _Current, point: ReadPoint) -> asyncio.Task[bool]:
+    def _start_advancing(self, current: Current, point: ReadPoint) -> asyncio.Task[bool]:
         self._advance_began = asyncio.get_running_loop().time()
         self._advancing = spawn(self._advanced(current, point), name="column cache update")
         return self._advancing
 
-    async def _advanced(self, current: _Current, point: ReadPoint) -> bool:
+    async def _advanced(self, current: Current, point: ReadPoint) -> bool:
         """Return True if the generation has reached ``point``."""
         applied = self.backlog.applied()
         try:
@@ -426,96 +386,21 @@ class ColumnCache:
                 if self.backlog.expected_s(point) > SHORT_ADVANCE_S:
                     lose_priority()
                     await give_way()
-                await self._advance(current, point)
+                await self._advancer.advance(current, point)
             self.backlog.cached = applied
         except BaseException as error:
-            is_stale = isinstance(error, _Superseded | HistoryCollected)
+            is_stale = isinstance(error, Superseded | HistoryCollected)
             if self._current is current and is_stale:
                 self._is_outdated = True
                 self._discard()
             elif self._current is current and current.generation.is_torn:
                 self._replace(None)
-            if not isinstance(error, _Superseded | KotobaError):
+            if not isinstance(error, Superseded | KotobaError):
                 raise
             return False
         finally:
             self._advancing = None
         return True
-
-    async def _advance(self, current: _Current, point: ReadPoint) -> None:
-        """Append the versions up to ``point``. Raises _Superseded or a KotobaError."""
-        generation, states = current.generation, dict(current.cursor.states)
-        view = GraphView(generation, generation.watermark, (), TimeSlice(_SLICE_US).spend, None)
-        with closing(view):
-            vertices, edges = await self._changes(current, point, states)
-            if vertices or edges:
-                await view.hold_vertices()
-            async for some in in_slices(edges, _TYPES_PER_TURN):
-                await view.hold_edges(split_edge(version.record)[0] for version in some)
-            await self._apply(generation.change_vertex, vertices)
-            await self._apply(generation.change_edge, edges)
-            generation.complete(point.timestamp)
-        current.point, current.cursor.states = point, states
-        current.is_full = (
-            2 * generation.tail_rows > generation.tail_capacity
-            or 2 * generation.tail_bytes > self._tail_bytes_max
-        )
-
-    async def _apply(self, change: Callable[[Version], None], versions: list[Version]) -> None:
-        """Append versions. Readers ignore them until the watermark moves, so this may yield."""
-        async for some in in_slices(versions, _CHANGES_PER_TURN):
-            self._progress += 1
-            for version in some:
-                change(version)
-
-    @property
-    def _tail_bytes_max(self) -> int:
-        return max(self._budget.bytes_max // TAIL_SHARE, TAIL_BYTES_MIN)
-
-    async def _changes(
-        self, current: _Current, point: ReadPoint, states: dict[Partition, PartitionState]
-    ) -> tuple[list[Version], list[Version]]:
-        """Return the new versions of vertices and those of edges, and update ``states``."""
-        generation, vertices, edges = current.generation, list[Version](), list[Version]()
-        rows_left = generation.tail_capacity - generation.tail_rows
-        size = 0
-
-        async def read(server: NodeId, partitions: list[Partition]) -> None:
-            nonlocal size
-            pages = self._source.pages(
-                server, partitions, point, generation.watermark, states, generation.held
-            )
-            async with aclosing(pages):
-                async for page in pages:
-                    self._progress += 1
-                    for version in versions_in(page):
-                        is_vertex = record_kind(version.record) == VERTEX
-                        (vertices if is_vertex else edges).append(version)
-                    size += TAIL_ROW_BYTES * len(page.records) + sum(map(len, page.records))
-                    is_too_large = size and generation.tail_bytes + size > self._tail_bytes_max
-                    if is_too_large or len(vertices) + len(edges) > rows_left:
-                        raise _Superseded
-                    self._budget.make_room(size)
-
-        servers = self._source.by_server(current.cursor.stale(point), point)
-        await self._read_all(servers, read)
-        if not current.cursor.is_continued_by(states):
-            raise _Superseded
-        return vertices, edges
-
-    async def _read_all(self, servers: dict[NodeId, list[Partition]], read: _Read) -> None:
-        """Read from as few peers as possible, unless a follower has recently failed or lagged."""
-        now = asyncio.get_running_loop().time()
-        if now < self._leaders_until or not (fewer := self._source.with_fewer_peers(servers)):
-            await together(list(starmap(read, servers.items())))
-            return
-        self._leaders_until = now + LEADERS_ONLY_S  # unless this succeeds
-        try:
-            async with asyncio.timeout(FOLLOWER_S_MAX):
-                await together(list(starmap(read, fewer.items())))
-        except TimeoutError:
-            raise OutcomeUnknown("a follower did not reach the snapshot in time") from None
-        self._leaders_until = 0.0
 
     # Upkeep.
 
@@ -606,7 +491,7 @@ class ColumnCache:
             with suppress(KotobaError):
                 await self._build_if_missing()
 
-    async def _catch_up(self, current: _Current) -> None:
+    async def _catch_up(self, current: Current) -> None:
         with suppress(KotobaError):
             point = await self._now()
             is_behind = point.timestamp > current.generation.watermark
@@ -636,7 +521,7 @@ class ColumnCache:
             self._files_quarantines = changes
             self._files.condemn()
 
-    async def _save(self, current: _Current) -> None:
+    async def _save(self, current: Current) -> None:
         turns = {partition: state.turn for partition, state in current.cursor.states.items()}
         generation, self._saved_at = current.generation, asyncio.get_running_loop().time()
         await self._files.save(
@@ -659,7 +544,7 @@ class ColumnCache:
         now = asyncio.get_running_loop().time()
         is_allowed = self.is_enabled and not self._is_closed and now >= self._paused_until
         if self._building is None and is_allowed:
-            self._build_began = self._build_ends = now
+            self._builds.began = self._builds.ends = now
             self._is_outdated = False
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
@@ -669,18 +554,17 @@ class ColumnCache:
         try:
             await self._sweep()
             applied = self.backlog.applied()
-            current = await self._next(point)
+            if self._current is None:
+                self._note_divergence()  # the cursor of a reopened generation sees only later ones
+            current = await self._builds.next(point, lambda: self._current)
             self.backlog.cached = applied
             self._files.adopt_draft()
             self._budget.build_bytes = 0
             self._replace(current)
-            self._note_resharding(current.generation)
-            self._weigh(
-                current.generation.whole_bytes, is_estimate=current.generation.held is not None
-            )
+            self._builds.note_adopted(current.generation)
             self._metrics.builds += 1
             self._refreshed_at, self._saved_at = loop.time(), -SAVE_DERIVED_S
-            self._built_s, self._is_outdated = loop.time() - self._build_began, False
+            self._built_s, self._is_outdated = loop.time() - self._builds.began, False
             log.debug("built the column cache in %.2f s", self._built_s)
             self._start_deriving(current.generation)
         except DiskFull as error:
@@ -690,7 +574,7 @@ class ColumnCache:
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
         finally:
-            self._failed_s = 0 if current else self._failed_s + loop.time() - self._build_began
+            self._failed_s = 0 if current else self._failed_s + loop.time() - self._builds.began
             pause_s = 0 if current else min(RETRY_S + FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
             self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0
             self._budget.trim()
@@ -698,113 +582,6 @@ class ColumnCache:
                 await self._files.abandon_draft()
             finally:
                 self._building = None
-
-    def _note_resharding(self, generation: Generation) -> None:
-        """Log a change of the held partitions, and end a shortage that the former ones caused."""
-        if (held := generation.held) == self._held:
-            return
-        self._held, count = held, self._router.partitions.count
-        self._budget.clear_shortage()
-        log.info(
-            "the column cache of database %s is %s: "
-            "it has the properties of %d of %d partitions (%.1f MiB)",
-            self._database,
-            "whole again" if held is None else "sharded",
-            count if held is None else len(held),
-            count,
-            generation.property_bytes / (1 << 20),
-        )
-
-    async def _next(self, point: ReadPoint) -> _Current:
-        if (current := self._current) is None:
-            return await self._reopened(point) or await self._built(point)
-        if current.generation.omits_edges:  # only the store knows if they have been repaired
-            return await self._built(point)
-        if current.generation.held != self.sharding.held():
-            return await self._built(point)
-        return await self._compacted(current)
-
-    def _weigh(self, whole_bytes: float, *, is_estimate: bool) -> None:
-        """Report the size of the whole base. Estimates are calibrated by the last measurement.
-
-        Otherwise a server whose partitions are smaller than the others would take the graph for
-        small, and try to build it whole again and again.
-        """
-        if not is_estimate:
-            self._measured_bytes, self._skew = whole_bytes, 1.0
-        elif self._measured_bytes:
-            self._measured_bytes, self._skew = 0, max(self._measured_bytes / (whole_bytes or 1), 1)
-        whole_bytes *= self._skew
-        self.sharding.weigh("columns", whole_bytes, self._budget.bytes_max)
-
-    async def _reopened(self, point: ReadPoint) -> _Current | None:
-        """Apply rule 4. Return None if there are no files, or if they cannot be brought forward."""
-        cursor = ChangeCursor(self._router, self._epoch)
-        self._note_divergence()  # the cursor sees only later ones
-        if (found := await self._files.open(self._budget)) is None:
-            return None
-        generation, saved = found
-        self._budget.others.add(generation)
-        if generation.held is not None:  # it was too large before the restart
-            self._weigh(math.inf, is_estimate=True)
-        cursor.states = {partition: PartitionState(turn) for partition, turn in saved.turns.items()}
-        if not _continues(point, saved.watermark, saved.applied):
-            point = await self._now()
-        current = _Current(generation, cursor, point, saved.owner)
-        try:
-            if _continues(point, saved.watermark, saved.applied):
-                await self._advance(current, point)
-                self._metrics.reopenings += 1
-                return current
-        except (_Superseded, HistoryCollected, CacheFailed) as error:
-            if isinstance(error, NoRoom):
-                raise
-        log.info("the files of the column cache are out of date")
-        self._files.condemn()
-        return None
-
-    async def _builder(self, timestamp: Timestamp, held: frozenset[Partition] | None) -> Builder:
-        file, scratch = await self._files.create(timestamp, self._budget)
-        shard = Shard(self._router.partitions, held)
-        return Builder(
-            timestamp, file, scratch, self._budget.resize_build, TimeSlice(_SLICE_US).spend, shard
-        )
-
-    async def _built(self, point: ReadPoint) -> _Current:
-        """Read the store. A whole build that outgrows the budget may start again sharded."""
-        cursor, owner = ChangeCursor(self._router, self._epoch), self._files.owner()
-        builder = await self._builder(point.timestamp, held := self.sharding.held())
-        for server, partitions in self._source.by_server(sorted(point.applied), point).items():
-            async with aclosing(
-                self._source.pages(server, partitions, point, None, cursor.states, held)
-            ) as pages:
-                async for page in pages:
-                    await builder.add(*visible_in(page, point.timestamp))
-                    if held is None and builder.size_bytes > self._budget.bytes_max:
-                        self._weigh(builder.size_bytes, is_estimate=False)
-                        if self.sharding.held() is not None:
-                            del builder
-                            return await self._built(point)
-                    if len(page.finished) < len(partitions):
-                        await give_way()
-                        elapsed_s = asyncio.get_running_loop().time() - self._build_began
-                        share = (len(cursor.states) + 1) / len(point.applied)
-                        self._build_ends = self._build_began + elapsed_s / share
-        return _Current(await builder.finish(), cursor, point, owner)
-
-    async def _compacted(self, current: _Current) -> _Current:
-        old, cursor, point = current.generation, copy(current.cursor), current.point
-        with closing(GraphView(old, old.watermark, (), TimeSlice(_SLICE_US).spend, None)) as view:
-            builder = await self._builder(view.timestamp, old.held)
-            await compaction.merge(view, builder)
-        new = await builder.finish()
-        del builder
-        self._budget.resize_build(1)  # it can still be ended for its memory
-        self._budget.others.add(new)
-        view_of = partial(GraphView, new, new.floor, spend=TimeSlice(_SLICE_US).spend, log=None)
-        with suppress(NoRoom):
-            await compaction.carry_over(old, new, view_of, lambda: self._current is current)
-        return _Current(new, cursor, point, current.owner)
 
     async def _derive_wanted(self, generation: Generation) -> None:
         """Load a base that fits, and derive what short statements keep missing."""
@@ -817,7 +594,7 @@ class ColumnCache:
                 names = wanted.also_decoded
                 with closing(
                     GraphView(
-                        generation, generation.watermark, names, TimeSlice(_SLICE_US).spend, None
+                        generation, generation.watermark, names, TimeSlice(SLICE_US).spend, None
                     )
                 ) as view:
                     if isinstance(wanted, WantedIndex):
@@ -830,16 +607,7 @@ class ColumnCache:
         assert self._current is not None
         generation, point = self._current.generation, self._current.point
         view = GraphView(
-            generation, point.timestamp, (), TimeSlice(_SLICE_US).spend, None, self.gatherer(point)
+            generation, point.timestamp, (), TimeSlice(SLICE_US).spend, None, self.gatherer(point)
         )
         with closing(view), suppress(KotobaError):  # statements gather what is still missing
             await view.gather_kind(*wanted)
-
-
-def _continues(point: ReadPoint, watermark: Timestamp, applied: dict[Partition, int]) -> bool:
-    """Return True if a snapshot is at or after a saved one, in time and in every log."""
-    return (
-        point.timestamp >= watermark
-        and point.applied.keys() == applied.keys()
-        and all(point.applied[partition] >= index for partition, index in applied.items())
-    )

@@ -29,7 +29,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived import cache_builds, column_cache
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.runtime.expressions import cached_texts
 from tests.app.peers.nodes import until
@@ -125,7 +125,7 @@ async def test_a_reopened_cache_answers_without_a_scan_or_a_read_on_the_event_lo
     monkeypatch.setattr(
         folder._DiskFile, "read", lambda *it: threads.add(threading.current_thread()) or read(*it)
     )
-    monkeypatch.delattr(column_cache.ColumnCache, "_built")
+    monkeypatch.delattr(cache_builds.Builds, "_built")
     vectors, texts = [], cached_texts.Texts
     monkeypatch.setattr(cached_texts, "Texts", lambda *it: vectors.append(it) or texts(*it))
     async with started(path, TINY) as node:

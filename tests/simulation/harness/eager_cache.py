@@ -9,7 +9,10 @@ from typing import Final
 import pytest
 
 from cluster_core.columns import builder, external_sort, pages, table
-from cluster_core.coordinator.derived import column_cache, version_source
+from cluster_core.coordinator.derived import (
+    cache_advance,
+    version_source,
+)
 from cluster_core.coordinator.statements.execution import store
 
 __all__ = ["ANY_SAVING", "eager_cache", "shrink_files"]
@@ -44,6 +47,6 @@ def eager_cache(patience_s: float = 0.05, *, for_writes: bool = False) -> Iterat
         patch.setattr(builder, "TAIL_ROWS_MIN", 32)
         patch.setattr(version_source, "PAGE_VERSIONS", 3)
         patch.setattr(version_source, "PAGE_BYTES", 300)
-        patch.setattr(column_cache, "_CHANGES_PER_TURN", 2)
+        patch.setattr(cache_advance, "_CHANGES_PER_TURN", 2)
         shrink_files(patch)
         yield

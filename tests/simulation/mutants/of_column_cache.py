@@ -19,7 +19,7 @@ from cluster_core.columns.read_log import ReadRecorder
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.columns.table import Table
 from cluster_core.columns.view import GraphView
-from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived import cache_builds
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.derived.version_source import (
     ChangeCursor,
@@ -224,7 +224,7 @@ def opens_the_files_of_any_mode(patch: pytest.MonkeyPatch) -> None:
     """Saved files are opened whatever has happened to the cluster since."""
     reads_collected_changes(patch)  # a restore also begins a new history
     patch.setattr(SavedGenerations, "owner", lambda _: b"")
-    patch.setattr(column_cache, "PartitionState", lambda _: PartitionState(1 << 30))
+    patch.setattr(cache_builds, "PartitionState", lambda _: PartitionState(1 << 30))
     patch.setattr(ChangeCursor, "is_continued_by", lambda *_: True)
 
 
@@ -241,7 +241,7 @@ def keeps_files_after_a_divergence(patch: pytest.MonkeyPatch) -> None:
 
 def reopens_without_replaying(patch: pytest.MonkeyPatch) -> None:
     """A reopened generation takes every partition for quiet."""
-    patch.setattr(column_cache, "PartitionState", lambda turn: PartitionState(turn, 1 << 62))
+    patch.setattr(cache_builds, "PartitionState", lambda turn: PartitionState(turn, 1 << 62))
 
 
 def saves_no_tail(patch: pytest.MonkeyPatch) -> None:

@@ -17,7 +17,10 @@ from cluster_core.columns import budget, generation
 from cluster_core.columns.view import GraphView
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import group_of
-from cluster_core.coordinator.derived import column_cache, version_source
+from cluster_core.coordinator.derived import (
+    cache_advance,
+    version_source,
+)
 from cluster_core.coordinator.derived.version_arrays import visible_in
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.coordinator.statements.execution import store
@@ -91,7 +94,7 @@ def test_statements_wait_for_a_young_advance_but_not_for_a_stuck_one(monkeypatch
         node, (vertex, *_) = world.nodes[0], (await populated(world)).values()
         await cached(node)
         await update(node, vertex, n=1)
-        go_on = hold_back(monkeypatch, column_cache.ColumnCache, "_changes")
+        go_on = hold_back(monkeypatch, cache_advance.Advancer, "_changes")
         waits = []
         for _ in range(2):
             began = world.loop.time()
@@ -274,7 +277,7 @@ def test_a_cache_of_the_empty_cluster_gives_way_to_a_restored_graph(nodes):
 
 
 def test_a_graph_that_outgrows_the_budget_is_still_read_from_the_cache(monkeypatch):
-    monkeypatch.setattr(column_cache, "TAIL_BYTES_MIN", 0)
+    monkeypatch.setattr(cache_advance, "TAIL_BYTES_MIN", 0)
 
     async def scenario(world):
         await settle(world)
@@ -400,7 +403,7 @@ def test_the_cache_outlives_a_replica_that_catches_up_by_snapshot():
         await paused
         await settle(world, 2)
         assert replica_of(node, 1) is not before
-        node.cluster.node.default.statements.columns._built = None  # the store is not scanned again
+        node.cluster.node.default.statements.columns._builds._built = None  # no second scan
         assert await cached(node) == [20]
 
     play_cached(scenario, 0, config=replace(IDLE, partition_count=1))

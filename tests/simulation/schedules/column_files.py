@@ -16,7 +16,7 @@ from cluster_core.columns.data_file import DataFile
 from cluster_core.columns.saved import SavedGenerations
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.coordinator.derived import column_cache
+from cluster_core.coordinator.derived import cache_builds, column_cache
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules import divergence, restoring
@@ -121,7 +121,7 @@ async def read_across_compactions(world: World) -> None:
     """The tail fills several times, and the store is scanned only for the first base."""
     node = await _filled(world)
     with pytest.MonkeyPatch.context() as patch:
-        patch.delattr(ColumnCache, "_built")
+        patch.delattr(cache_builds.Builds, "_built")
         for step in range(1, 9):
             await _run(node, "MATCH (a:A) WHERE a.n % 2 = 0 SET a.n = a.n + 2")
             await _run(node, "MATCH (a:A {n: 1})-[e]->(b) DELETE e CREATE (a)-[:T {n: 1}]->(b)")

@@ -11,6 +11,7 @@ from cluster_core.columns.generation import INDEX_MISSES
 from cluster_core.columns.properties import UNDECODED
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.derived import cache_builds
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.statements.execution import store
 from tests.cluster_core.single_node import single_node
@@ -112,10 +113,10 @@ async def test_background_decoding_goes_on_while_its_chunks_are_evicted(node, mo
 
 async def test_a_statement_does_not_wait_for_a_build_that_ends_too_late(node, monkeypatch) -> None:
     async def never_built(self, point):
-        self._build_ends += 3600
+        self.ends += 3600
         await asyncio.Event().wait()
 
-    monkeypatch.setattr(ColumnCache, "_built", never_built)
+    monkeypatch.setattr(cache_builds.Builds, "_built", never_built)
     await node.execute_cypher("UNWIND range(1, 4) AS n CREATE (:Item {n: n})")
     assert (await node.execute_cypher(SUM, timeout_ms=2_000)).rows == [[10]]  # it starts the build
     async with asyncio.timeout(20):
