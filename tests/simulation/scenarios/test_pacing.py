@@ -8,7 +8,6 @@ from itertools import pairwise
 import pytest
 
 from cluster_core.common.pacer import Pacer
-from cluster_core.common.scheduler import REQUEST
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, CreateNode
 from cluster_core.txn import edge_batches, executor
 from tests.simulation.harness.world import play
@@ -28,9 +27,10 @@ def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatc
     monkeypatch.setattr(edge_batches, "PACED_EDGES", 80)
 
     async def read(cluster):
-        if not has_clients:
-            REQUEST.set(None)  # as in a background task
-        await cluster.execute_cypher("MATCH (n:Other) RETURN n")
+        if has_clients:
+            await cluster.execute_cypher("MATCH (n:Other) RETURN n")
+        else:
+            await cluster.node.default.statements.columns._now()
 
     async def scenario(world):
         await settle(world)
