@@ -24,6 +24,9 @@ WINDOW_S: Final = 2.0
 """Bulk work is paced if there were so many reads in this time."""
 EVALUATION_REST: Final = 5.0
 """The rest after a step that only evaluates and proposes. Its replication fills a third of that."""
+BACKGROUND_REST: Final = 4.0
+BACKGROUND_REST_S_MAX: Final = 0.1
+"""The same for local work that no client waits for, and that all servers do at the same time."""
 REST_S_MAX: Final = 1.0
 """A step during which the process was paused, or a leader was missing, was not work."""
 
@@ -42,6 +45,11 @@ class Pacer:
     @property
     def is_active(self) -> bool:
         return asyncio.get_running_loop().time() < self._reads[0] + WINDOW_S
+
+    def rest_s(self, began: float) -> float:
+        """Return the rest for a lone background task, whose step began at that steady time."""
+        worked_s = scheduler().steady_s() - began
+        return min(BACKGROUND_REST * worked_s, BACKGROUND_REST_S_MAX) if self.is_active else 0.0
 
     @asynccontextmanager
     async def step(self, rest: float, until: float | None = None) -> AsyncIterator[None]:

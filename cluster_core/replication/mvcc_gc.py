@@ -30,6 +30,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
 from cluster_core.common.ports import DATA, RAFT, Batch, Engine
+from cluster_core.common.scheduler import scheduler
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
 from cluster_core.errors import KotobaError
@@ -374,12 +375,14 @@ class MvccGarbageCollector:
         while self._host.replicas.get(replica.group) is replica and replica.failed is None:
             if replica.mode is not mode or not mode.collects:
                 return  # a tombstone may arrive before the version that it deletes
+            began = scheduler().steady_s()
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
                 self._note_deleted(collection.collected)
                 return
             share = min(1.0, _PAUSE_MIN + collection.looked_at / STEP_PAIRS)
-            await asyncio.sleep(PAUSE_S * share / self._speedup(collected, replica.horizon))
+            pause_s = PAUSE_S * share / self._speedup(collected, replica.horizon)
+            await asyncio.sleep(max(pause_s, self._host.pacer.rest_s(began)))
 
     def _speedup(self, collected: Timestamp, horizon: Timestamp) -> float:
         """Grows with the backlog. A collector that keeps up is about one advance behind."""

@@ -20,7 +20,7 @@ from cluster_core.columns.shard import Shard
 from cluster_core.columns.view import GraphView
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduler import give_way, scheduler
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.cache_advance import SLICE_US, Advancer, Current, Superseded
@@ -55,6 +55,7 @@ class Builds:
         database: str,
         new_cursor: Callable[[], ChangeCursor],
         now: Callable[[], Awaitable[ReadPoint]],
+        rest_s: Callable[[float], float],
     ) -> None:
         self._source = source
         self._advancer = advancer
@@ -66,6 +67,8 @@ class Builds:
         self._database = database
         self._new_cursor = new_cursor
         self._now = now
+        self._rest_s = rest_s
+        self._rested_at = 0.0
         self.began = 0.0
         self.ends = 0.0
         """When the running build is expected to have read all partitions."""
@@ -77,6 +80,7 @@ class Builds:
 
     async def next(self, point: ReadPoint, serving: Callable[[], Current | None]) -> Current:
         """Return the successor of the generation that ``serving`` returns."""
+        self._rested_at = scheduler().steady_s()
         if (current := serving()) is None:
             return await self._reopened(point) or await self._built(point)
         if current.generation.omits_edges:  # only the store knows if they have been repaired
@@ -146,9 +150,17 @@ class Builds:
     async def _builder(self, timestamp: Timestamp, held: frozenset[Partition] | None) -> Builder:
         file, scratch = await self._files.create(timestamp, self._budget)
         shard = Shard(self._partitions, held)
-        return Builder(
-            timestamp, file, scratch, self._budget.resize_build, TimeSlice(SLICE_US).spend, shard
-        )
+        time_slice = TimeSlice(SLICE_US)
+
+        async def spend(work: int) -> None:
+            time_slice.work += work
+            if time_slice.is_used_up:
+                if rest_s := self._rest_s(self._rested_at):
+                    await asyncio.sleep(rest_s)
+                await time_slice.yield_now()
+                self._rested_at = scheduler().steady_s()
+
+        return Builder(timestamp, file, scratch, self._budget.resize_build, spend, shard)
 
     async def _built(self, point: ReadPoint) -> Current:
         """Read the store. A whole build that outgrows the budget may start again sharded."""

@@ -140,6 +140,7 @@ class ColumnCache:
             database=database,
             new_cursor=lambda: ChangeCursor(router, self._epoch),
             now=self._now,
+            rest_s=self._build_rest_s,
         )
         self._read_at = 0.0
         self._current: Current | None = None
@@ -548,6 +549,11 @@ class ColumnCache:
             self._is_outdated = False
             self._building = spawn(self._build(point), name="column cache build")
         return self._building
+
+    def _build_rest_s(self, began: float) -> float:
+        """A build is paced only as long as no statement has asked for the cache."""
+        is_wanted = self._read_at + RECENT_S > self._builds.began
+        return 0.0 if is_wanted else self._router.host.pacer.rest_s(began)
 
     async def _build(self, point: ReadPoint) -> None:
         loop, current = asyncio.get_running_loop(), None

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.common.pacer import READS_MIN, REST_S_MAX, WINDOW_S, Pacer
+from cluster_core.common.pacer import BACKGROUND_REST, READS_MIN, REST_S_MAX, WINDOW_S, Pacer
 from tests.simulation.harness.loop import SimLoop
 
 STEP_S = 0.01
@@ -59,3 +59,12 @@ def test_a_cancelled_step_holds_up_no_other(turns):
         await step(pacer)
 
     assert duration_of(scenario) == STEP_S
+
+
+@pytest.mark.parametrize(("reads", "rests"), [(READS_MIN, BACKGROUND_REST), (0, 0)])
+def test_a_background_task_rests_only_while_clients_read(reads, rests):
+    async def scenario(pacer, began):
+        asyncio.get_running_loop().work(STEP_S)
+        await asyncio.sleep(pacer.rest_s(began))
+
+    assert duration_of(scenario, reads) == (1 + rests) * STEP_S
