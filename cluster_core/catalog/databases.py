@@ -11,6 +11,9 @@ is no founder.
 Group numbers are assigned in a cycle, so one is reused as late as possible. Replica ids and
 database ids only grow. Raft messages and snapshots name the former and requests the latter, so
 nothing that was meant for a dropped database reaches its successor.
+
+Both commands are repeated after a lost response. A creation is recognized by its sender and
+timestamp. A drop names the id, so it cannot hit a successor of the same name.
 """
 
 from __future__ import annotations

@@ -26,6 +26,10 @@ keys. Maintenance ends only when all partitions have done so and their earlier i
 The reports carry their clocks, so every write that bypasses the index is later than every lookup.
 An unfinished index has no lookups, but takes the same step: the key's partition must not name an
 owner whose own partition has stopped releasing keys.
+
+While a partition is down, a dropped constraint therefore stays enforced in all. In a retired index
+a taken key gives a retryable conflict, not a violation, because its owner may have given it up in a
+partition that has finished.
 """
 
 from __future__ import annotations

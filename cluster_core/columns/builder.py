@@ -3,6 +3,9 @@
 Vertices are sorted by kind and written first, which gives them their numbers. Edges wait in a
 scratch file until then, and are sorted by kind and by the numbers of their ends. Besides the
 sorter's buffers, only the directory of the vertices is in memory.
+
+A build needs 64 MiB of memory plus ``_VERTEX_BYTES`` for each vertex, and up to three times the
+size of the base on disk.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""Foreign rows: how one view reads the properties that its sharded generation lacks."""
+"""Foreign rows: how one view reads the properties that its sharded generation lacks.
+
+Values of 64 bits and dictionary entries stay in their column, so a repeated hop runs at local
+speed. So do texts and short lists, within a share of the budget (``properties.py``). Longer values
+and vectors are gathered on every read, and whole entities are loaded from their replicas' stores.
+
+Value indexes are saved and built ahead only for local rows. A statement that needs the whole label
+first gathers the rest. The weights of a projection are gathered again after a foreign edge in it
+has changed.
+"""
 
 from __future__ import annotations
 

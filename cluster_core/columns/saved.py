@@ -2,6 +2,11 @@
 
 The folder has a manifest, the data file that it names, and that of a running build. Files are
 removed as soon as they are replaced. Statements that still read one have it open.
+
+A saved generation is rebuilt if it belongs to another store, recovery, mode or format, is ahead of
+the store, or is too far behind. A column whose dictionary exceeds its share of a lowered budget is
+decoded again. If someone deletes the files, the open one keeps serving until a compaction replaces
+it, within a minute.
 """
 
 from __future__ import annotations

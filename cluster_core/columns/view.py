@@ -1,4 +1,10 @@
-"""Graph view: scans, lookups and property reads on a generation of the cache at one timestamp."""
+"""Graph view: scans, lookups and property reads on a generation of the cache at one timestamp.
+
+A statement that has sent rows cannot start again on the store, whose rows come in another order. If
+a structure is then damaged or finds no memory, the statement reads just that part from the store:
+entities by id, the lookups of a value index, or the weights of a projection. Adjacency is derived
+again, and without memory for that the statement fails with Overloaded.
+"""
 
 from __future__ import annotations
 

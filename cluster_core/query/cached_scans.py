@@ -4,6 +4,14 @@ A task runs on the store first, with a small budget, which is enough for a rare 
 fills early. Otherwise the cache stands in for all servers and returns one result of the same form,
 so pages, cursors and errors are still made by :mod:`cluster_core.scan.scans`. Conditions and sort
 keys are those of the store, evaluated once for each distinct value in a batch.
+
+A task stays on the store beyond the limits below, and if:
+
+- it is an ``eventual`` read;
+- it uses a property, and meets a list, bytes or a long string in it, or the cache is sharded;
+- it reads edges, and some have lost an end in a disaster recovery and are not yet repaired;
+- it would exceed ``query_scanned_max`` or a limit on groups;
+- a group has equal values of different types, such as 1 and 1.0.
 """
 
 from __future__ import annotations

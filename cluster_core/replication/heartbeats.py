@@ -23,6 +23,9 @@ If neither of two servers votes in a group that the other leads, they exchange b
 third tick. That applies to most pairs in a large cluster.
 
 Beats may be lost: each carries the full state, or refers to a table that the receiver has.
+
+A group is quiescent again at the first tick after a write. It needs a round of heartbeats first
+only if a member lags or is a learner, or below cluster version 9.
 """
 
 from __future__ import annotations

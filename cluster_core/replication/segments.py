@@ -6,6 +6,9 @@ segments of one transaction never conflict with each other (``txn/segmented_prep
 A disaster recovery can cut a partition's log between two segments, or between their resolutions.
 Two marks keep the partition's share of the transaction atomic even then: an id tells if further
 segments follow, and the first resolution stores the outcome for the others.
+
+A partition that lacks its last segment thus discards the others, even if the record says COMMITTED.
+One that has resolved a segment resolves the others alike, even if the record is lost.
 """
 
 from __future__ import annotations

@@ -10,6 +10,10 @@ event-loop turn, one log entry and one intent, so none of them grows with the tr
 
 Recovery leaves the segments alone while their coordinator is alive. A segment whose outcome is
 unknown is never sent again; the attempt is aborted instead.
+
+Applying an entry cannot give way to short requests, so a leader does before it proposes a segment
+or a run of resolutions. If an idempotency key puts the home on another server, that server fetches
+the write sets in pages.
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ log entries in each, so it is taken only where it is free or needed:
 - A lookup by a unique key rests on its index. A dropped index is enforced until the intents of such
   lookups are decided (``catalog/index_progress.py``), and a round leaves none.
 - Listed keys are locked if the round has no room for them.
+
+A transaction locks all its reads if it is large, or if a server would examine more adjacency
+entries than fit one event-loop turn. It also does so after two failed attempts, so that a stream of
+small writes cannot starve it.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Cypher defines ``MERGE``, ``FOREACH`` and ``CALL { … }`` row by row: a row see
 wrote. Running a subquery clause by clause instead, each clause for all rows in their order, only
 exchanges steps of *different* clauses. The result is the same if those commute, which holds if no
 clause writes what another reads or writes. A :class:`Footprint` over-approximates both.
+
+A subquery that aggregates, sorts or limits runs row by row. A ``SET`` whose values do not read the
+graph evaluates them for the whole batch first.
 """
 
 from __future__ import annotations

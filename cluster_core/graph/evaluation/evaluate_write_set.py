@@ -3,6 +3,15 @@
 It runs under the write set's locks, with one batched lookup for each kind of assumption. The leader
 adds only the writes that depend on state which the statement has not read: the owners of unique
 keys, and the records of deleted edges.
+
+- If the partition maintains other indexes for the labels, the commit is repeated with operations.
+- If a new unique key is taken, or a record violates a constraint, the statement fails.
+- The statement runs again if a changed entity or an end of a new edge has a version above the
+  snapshot, a deleted edge is gone, a deleted vertex has further edges, a new id is in use, or an
+  edge's unique key has another owner than in the snapshot.
+
+The search for newer versions is skipped if the partition has had no write since the snapshot. The
+end of a restore or of standby operation counts as a write.
 """
 
 from __future__ import annotations

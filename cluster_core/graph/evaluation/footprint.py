@@ -3,6 +3,13 @@
 A read outside the footprint gives the same answer whether the intent commits or aborts, so it need
 not wait for the decision. A footprint may cover more than is written, but never less. It is derived
 from the intent, and neither stored nor sent.
+
+A read waits for these intents:
+
+- A read of a record or a unique key: those with more than a shared lock on it.
+- A scan: those with its label or type in their footprint.
+- A read of a vertex's edges: those with any lock on the vertex, and one of the types in their
+  footprint.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 A backup covers the databases that are online when its timestamp is chosen. One that is dropped or
 starts restoring before the backup ends is left out, so it neither fails nor stalls the others.
+
+A restored database has rows that are in no change log, so a database that is new to a chain gets
+two parts: its earliest state in full, and the changes since. A reused name therefore never
+continues its predecessor's chain. Requests name a database by id, because group numbers are reused.
 """
 
 from __future__ import annotations

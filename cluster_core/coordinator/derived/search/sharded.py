@@ -9,6 +9,9 @@ If a holder is down, builds, lags or lacks a partition, the other replicas are a
 statement times out. The error is ``too_large`` only if the index fits on none of them, and
 ``unavailable`` if one is down or building. A holder charges a search to its own memory budget. It
 pins no rows between requests, so a late page of a stream may need an index of the old snapshot.
+
+Prefixes, patterns and fuzzy words have a constant score, and need no statistics. Equal scores are
+ordered by id, but which of them make a limit depends on the holders.
 """
 
 from __future__ import annotations

@@ -10,6 +10,15 @@ counts only once validation has proved that all it read is still current:
 
 No other outcome counts: after an error, a failed validation or a run without changes, the statement
 runs again on a strong snapshot. That is wasted work, so each text is judged by its earlier runs.
+
+A run is also given up if it needs the column cache or a search index, if another server is slow to
+answer, before it would read a file or create an index, or if it searches in an explicit
+transaction. Before a second statement, a transaction takes a strong snapshot and validates its
+reads once more, which keeps their results without a replay.
+
+A speculative commit does not first wait for a confirmed leader. For up to a second after a leader
+fails silently, its outcome can thus be unknown, like that of a plain ``CREATE``. An idempotency key
+lets the server retry it.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Which entities a statement changes is known only once it has run. So it runs, ta
 locks (``replication/writer_queue.py``), and runs again on a new snapshot if one of them has been
 written since. The client sees only the last run, which no other queued writer can outdate while the
 leases last.
+
+The first statement of a transaction always locks, and so does an auto-commit statement that has
+searched or conflicted. Others lock only hot entities. Locks are taken in key order.
 """
 
 from __future__ import annotations

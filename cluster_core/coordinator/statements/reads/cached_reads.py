@@ -2,6 +2,10 @@
 
 Reads are listed one by one while the read set has room. The largest classes are widened to
 predicate reads of their labels or types instead, which leave the rest of the graph free to change.
+
+The read set covers all vertices after many reads without a label, all edges after many expansions
+without a type, and either when it has too many predicate reads. It can thus be wider than on the
+store, so every fourth attempt to commit reads the store.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 The server may run a statement again, after a conflict or on a newer snapshot. Each change is
 therefore recorded, and a later attempt replaces its own graph or property instead of failing.
+
+A later attempt repeats the result of a drop, which cannot be undone. An explicit transaction that
+has used the catalog is not replayed: after a conflict its client gets a transient error. The server
+first removes the graphs, properties and types that it has added, unless their graph has changed in
+another way since.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ clauses before the first of them have ended by the time anything changes, and on
 
 ``IN TRANSACTIONS`` is not eager. Its input is held back until the cache has been read, because a
 statement whose cache fails starts again on the store, and would commit its first batches twice.
+
+A subquery or procedure that writes counts as the first write. A statement with both ``LOAD CSV``
+and ``IN TRANSACTIONS`` never reads the cache.
 """
 
 from __future__ import annotations

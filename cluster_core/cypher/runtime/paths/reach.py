@@ -4,6 +4,10 @@ It replaces the enumeration of trails when duplicates do not matter. A shortest 
 node repeats no node, and so is a trail. The start node is reachable if a cycle leads back to it,
 which must not return by the relationship that it left by. The minimum length is at most one step:
 the planner enumerates the steps before that, and bars their relationships from the search.
+
+A link is still enumerated where a shortest walk may be no trail: if a later link of its ``MATCH``
+could use the same relationships, or if a repetition is longer than one relationship or two directed
+ones of different types.
 """
 
 from __future__ import annotations
