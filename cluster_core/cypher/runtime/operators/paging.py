@@ -8,6 +8,9 @@ top-k sort.
 The client has not asked for this sort, so it must not make the statement fail. Near a limit of the
 statement, :class:`Page` passes on the rest of the segment unsorted, and the result gets a warning.
 A first page, which may be just a ``LIMIT``, gives up much sooner and without a warning.
+
+On the column cache that is after about 500 surplus matches for each row of the limit, up to 25,000
+and 40 for each row. On the store it is after a seventh of that.
 """
 
 from __future__ import annotations
