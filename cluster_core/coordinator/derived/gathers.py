@@ -3,6 +3,9 @@
 A holder answers from its column cache, which decodes a record once for all servers. It reads its
 store for a few edges, and when the cache is not ready or lacks one of the partitions. Either way
 the values are those of the request's snapshot.
+
+If a holder refuses, dies, lags or times out, the partition's other replicas are asked. If none
+answers, the statement reads the store.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Apply operators: they run a subquery for each input row."""
+"""Apply operators: they run a subquery for each input row.
+
+If the order of the input matters and the output exceeds the buffer, an outer join runs again on
+fewer input rows.
+"""
 
 from __future__ import annotations
 
