@@ -15,9 +15,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
+from cluster_core.common.deadlines import part_way
 from cluster_core.common.scheduler import LOCK_HOLDERS, give_way, lose_priority, scheduler
 
-__all__ = ["EVALUATION_REST", "Pacer"]
+__all__ = ["EVALUATION_REST", "Pacer", "paced_until"]
 
 READS_MIN: Final = 4
 WINDOW_S: Final = 2.0
@@ -28,7 +29,15 @@ BACKGROUND_REST: Final = 4.0
 BACKGROUND_REST_S_MAX: Final = 0.1
 """The same for local work that no client waits for, and that all servers do at the same time."""
 REST_S_MAX: Final = 1.0
-"""A step during which the process was paused, or a leader was missing, was not work."""
+STEP_S_MAX: Final = 1.0
+"""A step that takes longer is probably blocked, and loses its turn."""
+PACED_FRACTION: Final = 0.4
+UNPACED_S: Final = 10.0
+
+
+def paced_until(deadline: float) -> float:
+    """Return the end of a request's pacing. One with a short timeout is never paced."""
+    return min(part_way(deadline - UNPACED_S, PACED_FRACTION), deadline - UNPACED_S)
 
 
 class Pacer:
@@ -55,13 +64,22 @@ class Pacer:
     async def step(self, rest: float, until: float | None = None) -> AsyncIterator[None]:
         """Run a step, and delay the next by ``rest`` times its duration.
 
-        No step waits beyond ``until``, so that pacing cannot make a request miss its deadline.
+        No step waits beyond ``until``.
         """
         if not (self.is_active and await self._take_turn(until)):
             yield
             return
         steady_s, began = scheduler().steady_s, None
         loop = asyncio.get_running_loop()
+        is_held = True
+
+        def release() -> None:
+            nonlocal is_held
+            if is_held:
+                is_held = False
+                self._turn.release()
+
+        expiry = loop.call_later(STEP_S_MAX, release)
         try:
             await give_way(LOCK_HOLDERS)
             began = steady_s()
@@ -69,7 +87,8 @@ class Pacer:
         finally:
             rest_s = 0.0 if began is None else min(rest * (steady_s() - began), REST_S_MAX)
             if not loop.is_closed():
-                loop.call_later(rest_s, self._turn.release)
+                expiry.cancel()
+                loop.call_later(rest_s, release)
 
     async def _take_turn(self, until: float | None) -> bool:
         lose_priority()

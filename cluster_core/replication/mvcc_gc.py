@@ -76,7 +76,9 @@ write.
 """
 
 SPEEDUP_MAX: Final = 10
-"""A backlog shortens the pauses by up to this factor, which leaves half a core to other work."""
+"""A backlog shortens the pauses by up to this factor, which leaves half a core to other work.
+While clients read, the pacer leaves them four fifths.
+"""
 
 FLUSH_PAIRS: Final = 20_000
 """The store is flushed after passes that deleted so many pairs. Until then, scans step over

@@ -28,6 +28,7 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import part_way, within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.pacer import paced_until
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import (
@@ -57,9 +58,8 @@ EDGES_MAX: Final = 5_000
 
 PACED_EDGES: Final = 1_000
 PACED_REST: Final = 2.0
-PACED_FRACTION: Final = 0.3
 """While clients read, bundles have at most so many edges, and each is followed by a rest of so many
-times its duration, for at most this fraction of a batch's time (``common/pacer.py``).
+times its duration (``common/pacer.py``).
 """
 
 FEW_EDGES: Final = 128
@@ -172,11 +172,7 @@ class Bundles:
         queue = deque(await self._cut(items))
         may_postpone = sum(map(len, queue)) > FEW_EDGES
         batch = _Batch(
-            queue,
-            deadline,
-            part_way(deadline, RETRY_FRACTION),
-            may_postpone,
-            part_way(deadline, PACED_FRACTION),
+            queue, deadline, part_way(deadline, RETRY_FRACTION), may_postpone, paced_until(deadline)
         )
         await self._drain(batch)
         for _ in range(ELECTION_WAITS):

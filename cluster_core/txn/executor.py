@@ -15,9 +15,9 @@ from enum import Enum, auto
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import part_way
+from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.pacer import EVALUATION_REST
+from cluster_core.common.pacer import EVALUATION_REST, paced_until
 from cluster_core.common.ports import Random
 from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.time_slice import TimeSlice
@@ -85,8 +85,6 @@ would delay heartbeats by most of a second. Smaller batches still share their en
 BULK_JOBS_MIN: Final = 200
 PACED_JOBS: Final = 48
 """While clients read, a batch of at least the minimum is evaluated in paced steps of this size."""
-PACED_FRACTION: Final = 0.3
-"""It is paced for at most this fraction of its time."""
 
 PASS_ENTRIES: Final = 1_000
 """Edge tombstones skipped between yields, in 1 to 2 ms. A vertex may have had a million edges,
@@ -243,16 +241,16 @@ class Executor:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
         waits: list[asyncio.Future[None]] = []
         unpaused, pacer = 0, self._router.host.pacer
-        is_paced = len(jobs) >= BULK_JOBS_MIN and pacer.is_active
-        paced_until = part_way(deadline, PACED_FRACTION) if is_paced else 0.0
+        until = paced_until(deadline) if len(jobs) >= BULK_JOBS_MIN else 0.0
         for group, members in by_group.items():
+            is_paced = bool(until) and within(0) < until and pacer.is_active
             for portion, work in self._portions(
                 group, members, PACED_JOBS if is_paced else JOBS_PER_TURN
             ):
                 if unpaused and unpaused + work > JOBS_PER_TURN:
                     await give_way(LOCK_HOLDERS)
                     unpaused = 0
-                async with pacer.step(EVALUATION_REST, paced_until) if is_paced else nullcontext():
+                async with pacer.step(EVALUATION_REST, until) if is_paced else nullcontext():
                     begun_here = self._begin_group(group, portion, deadline, durable_here)
                 waits.append(asyncio.ensure_future(begun_here))
                 unpaused += work

@@ -68,7 +68,7 @@ class Builds:
         self._new_cursor = new_cursor
         self._now = now
         self._rest_s = rest_s
-        self._rested_at = 0.0
+        self._rested_at = self._rested_s = 0.0
         self.began = 0.0
         self.ends = 0.0
         """When the running build is expected to have read all partitions."""
@@ -80,7 +80,7 @@ class Builds:
 
     async def next(self, point: ReadPoint, serving: Callable[[], Current | None]) -> Current:
         """Return the successor of the generation that ``serving`` returns."""
-        self._rested_at = scheduler().steady_s()
+        self._rested_at, self._rested_s = scheduler().steady_s(), 0.0
         if (current := serving()) is None:
             return await self._reopened(point) or await self._built(point)
         if current.generation.omits_edges:  # only the store knows if they have been repaired
@@ -155,12 +155,16 @@ class Builds:
         async def spend(work: int) -> None:
             time_slice.work += work
             if time_slice.is_used_up:
-                if rest_s := self._rest_s(self._rested_at):
-                    await asyncio.sleep(rest_s)
+                await self._rest()
                 await time_slice.yield_now()
                 self._rested_at = scheduler().steady_s()
 
         return Builder(timestamp, file, scratch, self._budget.resize_build, spend, shard)
+
+    async def _rest(self) -> None:
+        if rest_s := self._rest_s(self._rested_at):
+            await asyncio.sleep(rest_s)
+            self._rested_s += rest_s
 
     async def _built(self, point: ReadPoint) -> Current:
         """Read the store. A whole build that outgrows the budget may start again sharded."""
@@ -178,10 +182,12 @@ class Builds:
                             del builder
                             return await self._built(point)
                     if len(page.finished) < len(partitions):
+                        await self._rest()
                         await give_way()
-                        elapsed_s = asyncio.get_running_loop().time() - self.began
+                        self._rested_at, began = scheduler().steady_s(), self.began + self._rested_s
+                        elapsed_s = asyncio.get_running_loop().time() - began
                         share = (len(cursor.states) + 1) / len(point.applied)
-                        self.ends = self.began + elapsed_s / share
+                        self.ends = began + elapsed_s / share
         return Current(await builder.finish(), cursor, point, owner)
 
     async def _compacted(self, current: Current, is_serving: Callable[[], bool]) -> Current:

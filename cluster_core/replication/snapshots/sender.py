@@ -20,6 +20,7 @@ from hashlib import sha256
 from typing import Final
 
 from cluster_core.common.config import ReplicationConfig
+from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.pacer import EVALUATION_REST, Pacer
 from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan
@@ -62,6 +63,9 @@ retained log occupy disk space.
 """
 
 PAIRS_PER_TURN: Final = 512
+
+PACED_S_MAX: Final = 2.0
+"""The longest delay of one chunk, well before the receiver takes the transfer for stalled."""
 
 LAG_S_MAX: Final = 2.0
 """A voter that has been behind for longer may have failed."""
@@ -220,11 +224,11 @@ class _Outgoing:
             await asyncio.sleep(POLL_S)
 
     async def _next_chunk(self) -> bytes | None:
-        chunk = next(self._chunks, None)
+        chunk, until = next(self._chunks, None), within(PACED_S_MAX)
         while chunk == b"":
             await give_way()
             is_paced = _is_spare(self._replica, self._target)
-            async with self._pacer.step(EVALUATION_REST) if is_paced else nullcontext():
+            async with self._pacer.step(EVALUATION_REST, until) if is_paced else nullcontext():
                 chunk = next(self._chunks, None)
         return chunk
 

@@ -6,7 +6,15 @@ import asyncio
 
 import pytest
 
-from cluster_core.common.pacer import BACKGROUND_REST, READS_MIN, REST_S_MAX, WINDOW_S, Pacer
+from cluster_core.common.pacer import (
+    BACKGROUND_REST,
+    READS_MIN,
+    REST_S_MAX,
+    STEP_S_MAX,
+    WINDOW_S,
+    Pacer,
+    paced_until,
+)
 from tests.simulation.harness.loop import SimLoop
 
 STEP_S = 0.01
@@ -68,3 +76,23 @@ def test_a_background_task_rests_only_while_clients_read(reads, rests):
         await asyncio.sleep(pacer.rest_s(began))
 
     assert duration_of(scenario, reads) == (1 + rests) * STEP_S
+
+
+def test_a_blocked_step_loses_its_turn():
+    async def blocked(pacer):
+        async with pacer.step(3):
+            await asyncio.Event().wait()
+
+    async def scenario(pacer, _):
+        task = asyncio.create_task(blocked(pacer))
+        await asyncio.sleep(0)
+        await step(pacer)
+        task.cancel()
+
+    assert duration_of(scenario) == STEP_S_MAX + STEP_S
+
+
+async def test_only_a_request_with_time_to_spare_is_paced():
+    now = asyncio.get_running_loop().time()
+    assert paced_until(now + 9) < now
+    assert now + 7 < paced_until(now + 30) < now + 15

@@ -51,9 +51,9 @@ def test_batches_and_index_builds_are_paced_for_clients_of_any_server(monkeypatc
             await cluster.execute_cypher("CALL db.awaitIndexes()")
 
         nodes = [BatchOperation(CreateNode(("N",), {"k": k})) for k in range(NODES)]
-        made = await paced(lambda cluster: cluster.execute_batch(nodes))
+        made = await paced(lambda cluster: cluster.execute_batch(nodes, timeout_ms=30_000))
         edges = [BatchOperation(CreateEdge("T", a.digest, b.digest)) for a, b in pairwise(made)]
-        await paced(lambda cluster: cluster.execute_batch(edges))
+        await paced(lambda cluster: cluster.execute_batch(edges, timeout_ms=30_000))
         await paced(index)
         seek = "MATCH (a:N)-->() USING INDEX a:N(k) WHERE a.k >= 0 SET a.seen = true RETURN a.k"
         assert await stored_or_cached(reader, seek) == list(range(NODES - 1))
