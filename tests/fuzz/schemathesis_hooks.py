@@ -118,7 +118,7 @@ def filter_failure(
         return False
     if "cypher" in problem:  # not every string is a statement
         return False
-    if case.path.startswith("/v1/follow") and problem["detail"].startswith(OF_FOLLOWING):
+    if _is_refused_as_bytes(case, problem):
         return False
     if problem["detail"] == "this transaction has ended":  # a second commit
         return False
@@ -131,6 +131,13 @@ def filter_failure(
 def _route(case: schemathesis.Case[Any]) -> str:
     """The path without the prefix that selects a database."""
     return case.path.replace("/databases/{database}/", "/")
+
+
+def _is_refused_as_bytes(case: schemathesis.Case[Any], problem: dict[str, Any]) -> bool:
+    """Not every string of bytes is a page of a bulk load, or a standby's request."""
+    if _route(case) == "/v1/loads/{initial}/pages":
+        return problem["code"] == "backup_damaged"
+    return case.path.startswith("/v1/follow") and problem["detail"].startswith(OF_FOLLOWING)
 
 
 def _is_refused_by_the_index(problem: dict[str, Any]) -> bool:
