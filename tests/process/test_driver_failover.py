@@ -1,4 +1,4 @@
-"""A ``neo4j://`` driver with its defaults gives up no read during a fault of a minority."""
+"""A ``neo4j://`` driver with its defaults keeps reading during a fault of a minority."""
 
 import itertools
 import threading
@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import httpx
 import neo4j
 import pytest
+from neo4j.exceptions import IncompleteCommit
 
 from tests.process.namespaces import NamespaceCluster, three_hosts
 from tests.waiting import eventually
@@ -50,16 +51,26 @@ def get(cluster, name, path):
 
 
 @contextmanager
-def readers(cluster):
-    """Read with and without a database name. Yields a function that waits for further reads."""
+def readers(cluster, *, lost_commits_max=0):
+    """Read with and without a database name. Yields a function that waits for further reads.
+
+    No read may fail, except ``lost_commits_max`` of each client whose COMMIT gets no response. The
+    driver never retries those, not even in a read transaction.
+    """
     counts, stop = {None: 0, "neo4j": 0}, threading.Event()
 
     def keep_reading(database):
+        lost_commits = 0
         with neo4j.GraphDatabase.driver(f"neo4j://{cluster.nodes['node1'].bolt_address}") as driver:
             for routing in itertools.cycle("rw"):
                 if stop.wait(0.02):
                     return
-                result = driver.execute_query(COUNT, database_=database, routing_=routing)
+                try:
+                    result = driver.execute_query(COUNT, database_=database, routing_=routing)
+                except IncompleteCommit:
+                    lost_commits += 1
+                    assert lost_commits <= lost_commits_max
+                    continue
                 assert result.records[0]["count"] == 50
                 counts[database] += 1
 
@@ -127,7 +138,7 @@ def test_an_isolated_server_refuses_and_leaves_the_routing_table(network, cluste
 
 @pytest.mark.parametrize(("fault", "repair"), [("pause", "resume"), ("kill", "start")])
 def test_the_failure_of_the_server_in_the_url_is_survived(cluster, fault, repair):
-    with readers(cluster) as wait_for_reads:
+    with readers(cluster, lost_commits_max=1) as wait_for_reads:
         try:
             getattr(cluster, fault)("node1")
             wait_for_reads()
