@@ -15,9 +15,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
+from unittest.mock import patch
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, KeyConfig, LimitConfig
+from cluster_core.topology.membership import bootstrap
 from kotoba_server.bolt.connection import BoltConnection
 from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.gateway.access import digest_of
@@ -84,7 +86,8 @@ async def serving(*, keys: bool) -> AsyncIterator[tuple[KotobaCluster, str]]:
     await transport.bind_beside(bolt_address, partial(BoltConnection, gateway))
     await cluster.start(address)
     try:
-        await cluster.ready()
+        with patch.object(bootstrap, "PATIENCE_S", 0.0):  # no cluster searches for this server
+            await cluster.ready()
         yield cluster, address
     finally:
         await cluster.stop()

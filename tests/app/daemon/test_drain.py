@@ -8,7 +8,6 @@ import pytest
 from neo4j import AsyncGraphDatabase, GraphDatabase
 from neo4j.exceptions import ClientError, ServiceUnavailable, TransientError
 
-from cluster_core.topology.membership import bootstrap
 from kotoba_server.daemon import drain
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.fuzz.runs import serving
@@ -47,7 +46,6 @@ class Server:
 
 @pytest.fixture
 async def server(monkeypatch):
-    monkeypatch.setattr(bootstrap, "PATIENCE_S", 0.0)
     monkeypatch.setattr(drain, "DRAIN_S", 3_600)
     monkeypatch.setattr(drain, "COMMITS_S", 3_600)
     async with (
