@@ -150,12 +150,12 @@ def examples() -> str:
 
 def fields() -> str:
     """List the tag and fields of every positional struct; ``=`` marks a field with a default."""
+    for module in pkgutil.walk_packages(cluster_core.__path__, "cluster_core."):
+        import_module(module.name)
     return "".join(sorted(_line(one) for one in _structs(msgspec.Struct) if _is_ours(one)))
 
 
 def _structs(kind: type[msgspec.Struct]) -> Iterator[type[msgspec.Struct]]:
-    for module in pkgutil.walk_packages(cluster_core.__path__, "cluster_core."):
-        import_module(module.name)
     for one in kind.__subclasses__():
         yield one
         yield from _structs(one)
