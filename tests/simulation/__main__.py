@@ -14,7 +14,8 @@ import argparse
 import os
 import sys
 import time
-from itertools import count
+from collections.abc import Iterable
+from itertools import chain, count
 
 from tests.simulation.campaign import Campaign, Play, regressions
 from tests.simulation.harness.world import SIM_CONFIG
@@ -133,13 +134,17 @@ def main() -> int:
     fresh = options.count if options.count is not None or options.for_s else 1
     jobs = max(1, min(options.jobs, fresh or options.jobs))
     campaign = Campaign(jobs, say, each=fresh is not None and fresh <= 20)
+    seeds = count(first) if fresh is None else range(first, first + fresh)
+    plays: Iterable[Play] = ((seed, plan_of(options, seed)) for seed in seeds)
     if options.regressions:
         known = regressions(play_of)
         say(f"{len(known)} runs that failed once")
-        campaign.run(known)
-    seeds = count(first) if fresh is None else range(first, first + fresh)
+        if options.for_s is None:
+            plays = chain(known, plays)  # no worker idles until the longest has ended
+        else:
+            campaign.run(known)
     say(f"seeds from {first}")
-    campaign.run(((seed, plan_of(options, seed)) for seed in seeds), for_s=options.for_s)
+    campaign.run(plays, for_s=options.for_s)
     say(campaign.verdict)
     return 1 if campaign.failed else 0
 
