@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.dead_spans import DeadSpans
@@ -36,10 +36,7 @@ def check_spans(spans: DeadSpans, engine: Engine, group: GroupId) -> None:
     assert all(left.end < right.begin for left, right in pairwise(replica.spans))
     for span in replica.spans:
         assert span.begin <= span.low < span.high <= span.end
-        for user_key in dict.fromkeys(
-            key[:-8] for key, _ in engine.scan(DATA, span.begin, span.end)
-        ):
-            written, value = mvcc.newest(engine, user_key)
+        for user_key, written, value in mvcc.scan_newest(engine, span.begin, span.end, dead=True):
             assert not value, f"a span hides the live key {user_key.hex()}"
             assert written <= span.since, f"a span hides the later deletion of {user_key.hex()}"
             assert span.low <= user_key < span.high
