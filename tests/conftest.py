@@ -5,8 +5,12 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import ssl
 from collections.abc import Generator, Iterator
+from functools import cache
+from typing import Any
 
+import httpx
 import pytest
 from hypothesis import HealthCheck, settings
 from opentelemetry import trace
@@ -98,6 +102,20 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
     yield
     if nextitem is None or nextitem.path != item.path:
         pytest_collection_finish()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def shared_trust_store() -> Iterator[None]:
+    """Load the default certificate authorities once. httpx does so for each client and ``get``."""
+    shared = cache(httpx.create_ssl_context)
+
+    def create(*, verify: Any, cert: Any, trust_env: bool) -> ssl.SSLContext:
+        is_default = verify is True and cert is None
+        return (shared if is_default else httpx.create_ssl_context)(verify, cert, trust_env)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("httpx._transports.default.create_ssl_context", create)
+        yield
 
 
 @pytest.fixture(scope="module")
