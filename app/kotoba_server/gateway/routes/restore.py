@@ -147,7 +147,9 @@ async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
     "/v1/loads/{initial}/pages",
     summary="Send a segment of a bulk load",
     response_model=schemas.LoadedPage,
-    responses=problems("conflict", "storage_full", "not_found", *UNAVAILABLE, *BAD_BODY),
+    responses=problems(
+        "backup_damaged", "conflict", "storage_full", "not_found", *UNAVAILABLE, *BAD_BODY
+    ),
     openapi_extra={
         "requestBody": {
             "required": True,
