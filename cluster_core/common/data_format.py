@@ -20,6 +20,7 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.common.durable_files import write_atomically
 from cluster_core.common.release import VERSION
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import StorageDamaged, StorageFailed, StorageFull
@@ -34,7 +35,6 @@ __all__ = [
     "format_of",
     "has_data",
     "raise_format",
-    "sync_folder",
 ]
 
 FORMAT_VERSION: Final = 9
@@ -139,14 +139,8 @@ def raise_format(folder: str | os.PathLike[str], number: int) -> None:
 
 
 def _write(path: Path, number: int) -> None:
-    new = path / f"{_FILE}.new"  # renamed into place, so never seen half written
     try:
-        with open(new, "wb") as file:
-            file.write(msgspec.json.encode(_Format(number, VERSION)) + b"\n")
-            file.flush()
-            os.fsync(file.fileno())
-        new.replace(path / _FILE)
-        sync_folder(path)
+        write_atomically(path / _FILE, msgspec.json.encode(_Format(number, VERSION)) + b"\n")
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise StorageFull(
@@ -172,12 +166,3 @@ def _read(path: Path) -> _Format:
             "another server of this cluster",
             private=f"{path}: {error}",
         ) from error
-
-
-def sync_folder(path: Path) -> None:
-    """Make the entries of a folder durable."""
-    folder = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)

@@ -50,8 +50,8 @@ from cluster_core.common.data_format import (
     FORMAT_VERSION,
     declared_format,
     has_data,
-    sync_folder,
 )
+from cluster_core.common.durable_files import sync_path, write_atomically
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import (
@@ -145,7 +145,7 @@ def migrate(folder: Path) -> None:
         with _locked(folder):
             if needs_migration(folder) and not _is_switching(folder):  # again, under the lock
                 _build(folder)
-                _write_atomically(folder / "CURRENT", _SWITCHING)
+                write_atomically(folder / "CURRENT", _SWITCHING, draft=folder / _WORK / "CURRENT")
             if _is_switching(folder):
                 _switch(folder)
     except (StorageFailed, StorageFull, OSError) as error:
@@ -202,16 +202,6 @@ def _locked(folder: Path) -> Iterator[None]:
         yield
 
 
-def _write_atomically(path: Path, content: bytes) -> None:
-    draft = path.parent / _WORK / path.name
-    with open(draft, "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    draft.replace(path)
-    sync_folder(path.parent)
-
-
 def _build(folder: Path) -> None:
     """Write the new store to ``migration/built``, durably. A failure frees the space again."""
     work = folder / _WORK
@@ -230,7 +220,7 @@ def _build(folder: Path) -> None:
             new.flush()
         shutil.rmtree(work / "scratch")
         for path in (*(work / "built").iterdir(), work / "built", work, folder):
-            sync_folder(path)  # syncs a file too
+            sync_path(path)
     except BaseException:
         shutil.rmtree(work, ignore_errors=True)
         raise
@@ -250,15 +240,15 @@ def _switch(folder: Path) -> None:
         for path in list(folder.iterdir()):
             if _STORE_FILES.fullmatch(path.name) or _SIDE_FILES.fullmatch(path.name):
                 path.unlink()
-        sync_folder(folder)
+        sync_path(folder)
         built.replace(moving)
-        sync_folder(moving.parent)
+        sync_path(moving.parent)
     for path in list(moving.iterdir()):
         if path.name not in ("CURRENT", "LOCK", "RESERVE"):
             path.replace(folder / path.name)
-    sync_folder(folder)
+    sync_path(folder)
     (moving / "CURRENT").replace(folder / "CURRENT")
-    sync_folder(folder)
+    sync_path(folder)
     shutil.rmtree(folder / _WORK, ignore_errors=True)
     log.warning("the data folder %s now has format %d", folder, FORMAT_AT_START)
 

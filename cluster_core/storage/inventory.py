@@ -24,12 +24,12 @@ from zlib import crc32
 import msgspec
 from rocksdict import Rdict
 
+from cluster_core.common.durable_files import sync_path
 from cluster_core.errors import StorageDamaged
 from cluster_core.storage.sidecar import (
     INVENTORY,
     MANIFEST_COPY,
     read_sidecar,
-    sync_path,
     write_sidecar,
 )
 

@@ -17,10 +17,11 @@ from typing import Final
 
 from rocksdict import Rdict, ReadOptions
 
+from cluster_core.common.durable_files import sync_path
 from cluster_core.errors import StorageDamaged
 from cluster_core.storage.inventory import Inventory, needs_file, wal_lengths
 from cluster_core.storage.rocks_errors import damage_of
-from cluster_core.storage.sidecar import WATERMARK, sync_path
+from cluster_core.storage.sidecar import WATERMARK
 
 __all__ = ["RECORD_EVERY_S", "Scrub", "Scrubber"]
 

@@ -7,12 +7,13 @@ weakens damage detection, so older releases can ignore them and a failed write i
 from __future__ import annotations
 
 import logging
-import os
 from pathlib import Path
 from typing import Final, TypeVar
 from zlib import crc32
 
 import msgspec
+
+from cluster_core.common.durable_files import write_atomically
 
 __all__ = [
     "DAMAGE",
@@ -22,7 +23,6 @@ __all__ = [
     "WATERMARK",
     "encode_sidecar",
     "read_sidecar",
-    "sync_path",
     "write_sidecar",
 ]
 
@@ -59,24 +59,9 @@ def read_sidecar(path: Path, kind: type[T]) -> T | None:
 
 def write_sidecar(path: Path, value: object) -> bool:
     """Replace ``path`` atomically and durably. Returns False if that failed, as on a full disk."""
-    temporary = path.with_name(f"{path.name}.new")
     try:
-        with temporary.open("wb") as file:
-            file.write(encode_sidecar(value))
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
-        sync_path(path.parent)
+        write_atomically(path, encode_sidecar(value))
     except OSError as error:
         log.debug("cannot write %s: %s", path, error)
         return False
     return True
-
-
-def sync_path(path: Path) -> None:
-    """Make a file, or the entries of a folder, durable."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -12,6 +12,7 @@ from secrets import token_hex
 from threading import Thread
 from typing import Final
 
+from cluster_core.common.durable_files import sync_path
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import RAFT, Engine
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed
@@ -22,7 +23,7 @@ from cluster_core.storage.rocks import RocksEngine
 from cluster_core.storage.rocks_open import mark_damaged, open_read_only
 from cluster_core.storage.rocks_options import FAMILY_NAMES
 from cluster_core.storage.scrub import Scrub
-from cluster_core.storage.sidecar import read_sidecar, sync_path, write_sidecar
+from cluster_core.storage.sidecar import read_sidecar, write_sidecar
 
 __all__ = ["QUARANTINE", "SALVAGE", "FolderVolume", "store_files"]
 

@@ -22,6 +22,7 @@ from uuid import uuid4
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import LocalStore, ObjectStore, from_url
 
+from cluster_core.common.durable_files import sync_path
 from cluster_core.common.supervision import is_crash
 from cluster_core.errors import BackupDamaged, TargetFailed
 from cluster_core.jobs.archive.store_settings import (
@@ -167,7 +168,8 @@ class Folder(Bucket):
             if isinstance(error, AlreadyExistsError):
                 return False
             raise
-        _sync(*(self.url / above for above in Path(name).parents))
+        for above in Path(name).parents:
+            sync_path(self.url / above)
         return True
 
 
@@ -175,16 +177,7 @@ def _seal(file: Path) -> None:
     """Hide the file from other users, if the file system supports that, and sync it."""
     with suppress(PermissionError):
         file.chmod(0o640)
-    _sync(file)
-
-
-def _sync(*paths: Path) -> None:
-    for path in paths:
-        descriptor = os.open(path, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+    sync_path(file)
 
 
 def _reason(error: Exception) -> str:

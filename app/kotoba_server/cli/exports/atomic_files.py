@@ -16,7 +16,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from cluster_core.common.data_format import sync_folder
+from cluster_core.common.durable_files import sync_path
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = ["STDOUT", "Renames", "is_special", "renaming", "replacing", "write_errors"]
@@ -90,7 +90,7 @@ def _sync_folders(paths: Iterable[Path]) -> None:
     """Make the renames so far durable, so that a power cut cannot reorder them with later ones."""
     for folder in {path.parent for path in paths}:
         with suppress(OSError):  # not every file system can sync a folder
-            sync_folder(folder)
+            sync_path(folder)
 
 
 @contextmanager
