@@ -12,7 +12,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import partition_of
-from cluster_core.coordinator.write import writes
+from cluster_core.coordinator.write import batches
 from cluster_core.errors import IdempotencyKeyReused, KotobaError, NotFound, Overloaded
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, NodeKey
 from cluster_core.graph.model.entities import Vertex
@@ -203,6 +203,6 @@ async def test_a_batch_that_started_unpacked_stays_unpacked(
     cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as earlier_version:
-        earlier_version.setattr(writes, "PACKED_MIN", 1 << 30)
+        earlier_version.setattr(batches, "PACKED_MIN", 1 << 30)
         first = await send(cluster, 2 * PEOPLE, "many")
     assert await send(cluster, 2 * PEOPLE, "many") == first

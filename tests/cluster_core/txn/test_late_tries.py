@@ -41,7 +41,7 @@ async def test_a_late_attempt_does_not_recreate_a_deleted_edge(
 ) -> None:
     writes, executor = cluster.node.default.writes, cluster.node.default.executor
     source, target = await vertex_in(cluster, 1), await vertex_in(cluster, target_partition)
-    item = writes._item(CreateEdge("KNOWS", source, target))
+    item = writes._items.place(CreateEdge("KNOWS", source, target))
     assert item is not None
     deadline = asyncio.get_running_loop().time() + 10
     (second,) = await executor.execute([item], deadline)

@@ -14,9 +14,12 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.read.queries import Queries
-from cluster_core.coordinator.write import writes
+from cluster_core.coordinator.write import batches, item_builder
 from cluster_core.coordinator.write.assembly import Assembler
-from cluster_core.coordinator.write.writes import Writes
+from cluster_core.coordinator.write.item_builder import (
+    ItemBuilder,
+)
+from cluster_core.coordinator.write.transactions import Transactions
 from cluster_core.errors import RequestError
 from cluster_core.graph.evaluation import decompose, evaluate
 from cluster_core.graph.evaluation.parts import Outcome, PutEdge, PutEdgeIn, View
@@ -63,12 +66,12 @@ AREA = "Writes"
 
 def forgets_the_nonce_of_a_redirect(patch: pytest.MonkeyPatch) -> None:
     """The target of a redirect draws a new nonce."""
-    item = Writes._item
+    item = ItemBuilder.place
 
-    def mutated(self: Writes, operation: Operation, nonce: bytes | None = None) -> Item | None:
+    def mutated(self: ItemBuilder, operation: Operation, nonce: bytes | None = None) -> Item | None:
         return item(self, operation)
 
-    patch.setattr(Writes, "_item", mutated)
+    patch.setattr(ItemBuilder, "place", mutated)
 
 
 def reuses_deleted_cids(patch: pytest.MonkeyPatch) -> None:
@@ -126,8 +129,8 @@ def gives_each_attempt_a_new_cid(patch: pytest.MonkeyPatch) -> None:
     def nonce(principal: str, key: str, index: int, attempt: int) -> bytes:
         return entity_nonce(principal, changed_key(key), index, attempt)
 
-    patch.setattr(writes, "place_creation", place)
-    patch.setattr(writes, "entity_nonce", nonce)
+    patch.setattr(item_builder, "place_creation", place)
+    patch.setattr(item_builder, "entity_nonce", nonce)
 
 
 def places_creations_by_their_body(patch: pytest.MonkeyPatch) -> None:
@@ -143,7 +146,7 @@ def places_creations_by_their_body(patch: pytest.MonkeyPatch) -> None:
     ) -> Creation:
         return create(operation, entity_nonce(principal, key, index, 0), partitions)
 
-    patch.setattr(writes, "place_creation", place)
+    patch.setattr(item_builder, "place_creation", place)
 
 
 def ignores_request_fingerprint(patch: pytest.MonkeyPatch) -> None:
@@ -192,9 +195,9 @@ def routes_edges_by_their_cid(patch: pytest.MonkeyPatch) -> None:
 
     def guess(operation: Operation, nonce: bytes | None, partitions: Partitions) -> int | None:
         placed = home_partition(operation, nonce, partitions)
-        return partitions.of(writes._edge_of(operation)) if placed is None else placed
+        return partitions.of(item_builder._edge_of(operation)) if placed is None else placed
 
-    patch.setattr(writes, "home_partition", guess)
+    patch.setattr(item_builder, "home_partition", guess)
 
 
 def finds_no_deleted_edge(patch: pytest.MonkeyPatch) -> None:
@@ -208,12 +211,13 @@ def finds_no_deleted_edge(patch: pytest.MonkeyPatch) -> None:
 
 def stores_no_batch_responses(patch: pytest.MonkeyPatch) -> None:
     """A batch stores only its shared idempotency record, not a response per change."""
-    remembered = writes._answered
+    remembered = item_builder.with_response_name
 
     def shared(item: Item, *of_batch: Any) -> Item:
         return replace(remembered(item, *of_batch), dedupe=b"")
 
-    patch.setattr(writes, "_answered", shared)
+    for module in (batches, item_builder):
+        patch.setattr(module, "with_response_name", shared)
 
 
 def expires_batch_record_early(patch: pytest.MonkeyPatch) -> None:
@@ -233,10 +237,10 @@ def collects_recreated_version_pointers(patch: pytest.MonkeyPatch) -> None:
 def records_no_rejections(patch: pytest.MonkeyPatch) -> None:
     """A rejection is returned to the client but not recorded under its idempotency key."""
 
-    async def tell(self: Writes, asked: object, error: RequestError, deadline: float) -> None:
+    async def tell(self: Transactions, asked: object, error: RequestError, deadline: float) -> None:
         raise error
 
-    patch.setattr(Writes, "_refused", tell)
+    patch.setattr(Transactions, "refuse", tell)
 
 
 def fingerprints_resolved_keys(patch: pytest.MonkeyPatch) -> None:

@@ -39,7 +39,7 @@ async def test_a_failed_edge_lookup_does_not_hide_the_executed_operations_of_a_b
     async def in_vain(*_: Any) -> None:
         raise NoLeader("a partition has no leader")
 
-    monkeypatch.setattr(cluster.node.default.writes, "_locate", in_vain)
+    monkeypatch.setattr(cluster.node.default.writes._items, "_locate", in_vain)
     *created, updated = await cluster.execute_batch(
         [
             BatchOperation(CreateNode(), "a"),

@@ -1,0 +1,242 @@
+"""Batches: operations that succeed or fail independently.
+
+A batch runs in waves. Each wave holds the operations whose refs the earlier waves have defined.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.types import Digest
+from cluster_core.coordinator.write.assembly import Assembler, fingerprint_in_pauses
+from cluster_core.coordinator.write.delivery import (
+    Delivery,
+    Outcome,
+)
+from cluster_core.coordinator.write.format1_requests import Format1Requests
+from cluster_core.coordinator.write.item_builder import (
+    BatchOrigin,
+    ItemBuilder,
+    with_response_name,
+)
+from cluster_core.coordinator.write.merges import Merges
+from cluster_core.coordinator.write.transactions import Transactions
+from cluster_core.coordinator.write.vertex_placement import (
+    PACKED_MIN,
+    StickyPlacement,
+    packed_partitions,
+)
+from cluster_core.errors import (
+    IdempotencyKeyReused,
+    InternalError,
+    KotobaError,
+)
+from cluster_core.graph.evaluation.keyed_operations import (
+    FindingOperation,
+    check_keyed_operation,
+    dependency_groups,
+    with_refs,
+)
+from cluster_core.graph.model.point_gate import check_points
+from cluster_core.graph.requests.fingerprints import (
+    batch_name,
+    fingerprint_of_batch,
+)
+from cluster_core.graph.requests.operations import (
+    BatchOperation,
+    CreateNode,
+    Operation,
+    OperationResult,
+    resolve_refs,
+)
+from cluster_core.graph.requests.validation import check_operation, work_of
+from cluster_core.replication.router import Router
+from cluster_core.txn.items import Item
+
+__all__ = ["Batches"]
+
+OPERATIONS_PER_TURN: Final = 150
+"""Operations of a batch validated and placed between yields, at about 10 µs each."""
+
+KEYED_OPERATIONS_AT_ONCE: Final = 64
+"""Concurrent keyed operations of a batch under an Idempotency-Key. Each is its own transaction."""
+
+
+class Batches:
+    """Executes the batches that ``Writes`` has admitted."""
+
+    def __init__(
+        self,
+        *,
+        router: Router,
+        delivery: Delivery,
+        limits: LimitConfig,
+        placement: StickyPlacement,
+        items: ItemBuilder,
+        assembler: Assembler,
+        transactions: Transactions,
+        merges: Merges,
+        format1: Format1Requests,
+    ) -> None:
+        self._router = router
+        self._partitions = router.partitions
+        self._delivery = delivery
+        self._limits = limits
+        self._placement = placement
+        self._items = items
+        self._assembler = assembler
+        self._transactions = transactions
+        self._merges = merges
+        self._format1 = format1
+
+    async def execute(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        eventual: bool,
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+    ) -> list[Outcome]:
+        """Return the outcomes of ``operations``, in their order."""
+        origin = BatchOrigin(principal)
+        if idempotency_key is not None:
+            origin = await self._claim_batch(operations, idempotency_key, principal, deadline)
+        outcomes: list[Outcome | None] = [None] * len(operations)
+        known: dict[str, Digest | None] = {}
+        todo = list(range(len(operations)))
+        while todo:
+            wave = [i for i in todo if _are_known(operations[i].refs, known)]
+            assert wave, "a ref names an earlier operation"
+            await self._wave(wave, operations, known, outcomes, eventual, origin, deadline)
+            done = set(wave)
+            todo = [position for position in todo if position not in done]
+        return [one or InternalError("an operation ended without an outcome") for one in outcomes]
+
+    async def _claim_batch(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        key: str,
+        principal: str,
+        deadline: float,
+    ) -> BatchOrigin:
+        """Bind ``key`` to this batch and its placement scheme. Raises IdempotencyKeyReused.
+
+        If a release without packing began the batch, it stays unpacked.
+        """
+        content_hash = await fingerprint_in_pauses(operations)
+        origin = BatchOrigin(principal, key, batch_name(principal, key), content_hash)
+        creations = sum(isinstance(one.operation, CreateNode) for one in operations)
+        is_format1 = self._format1.may_exist and await self._format1.has_batch(
+            operations, principal, key, content_hash, deadline
+        )
+        if creations >= PACKED_MIN and not is_format1:
+            asked = self._assembler.named(
+                key, principal, fingerprint_of_batch(content_hash, packed=True)
+            )
+            with suppress(IdempotencyKeyReused):
+                await self._delivery.transaction(asked, deadline)
+                packed = packed_partitions(asked.partition, self._partitions)
+                return origin._replace(packed=packed)
+        asked = self._assembler.named(key, principal, fingerprint_of_batch(content_hash))
+        await self._delivery.transaction(asked, deadline)
+        return origin
+
+    async def _wave(
+        self,
+        wave: list[int],
+        operations: Sequence[BatchOperation | FindingOperation],
+        known: dict[str, Digest | None],
+        outcomes: list[Outcome | None],
+        eventual: bool,
+        origin: BatchOrigin,
+        deadline: float,
+    ) -> None:
+        items: list[tuple[int, Item]] = []
+        lost: list[tuple[int, Operation]] = []
+        finding: list[tuple[int, FindingOperation]] = []
+        time_slice = TimeSlice(OPERATIONS_PER_TURN)
+        partitions = self._placement.for_batch(len(wave))
+        for position in wave:
+            one = operations[position]
+            await time_slice.spend(work_of(one.operation))
+            try:
+                check_points(one, self._router.cluster_version())
+                if isinstance(one, FindingOperation):
+                    check_keyed_operation(one, self._limits)
+                    finding.append((position, with_refs(one, known)))
+                    continue
+                operation = resolve_refs(one, known)
+                check_operation(operation, self._limits)
+                item = self._items.place_in_batch(operation, partitions, origin, position)
+            except KotobaError as error:
+                outcomes[position] = error
+                continue
+            if item is None:
+                lost.append((position, operation))
+            else:
+                items.append((position, item))
+        if lost:
+            found = await self._items.locate_all(lost, outcomes, deadline)
+            items += [
+                (position, with_response_name(item, origin, position)) for position, item in found
+            ]
+        if origin.key is not None and self._format1.may_exist:
+            asked = [(position, item.operation) for position, item in items]
+            first = await self._format1.batch_outcomes(
+                asked, origin.principal, origin.key, deadline
+            )
+            for position, answered in first.items():
+                outcomes[position] = answered
+            items = [(position, item) for position, item in items if position not in first]
+        results = await self._delivery.each([item for _, item in items], eventual, deadline)
+        for (position, _), result in zip(items, results, strict=True):
+            outcomes[position] = result
+        for turn in dependency_groups(finding):
+            await self._find_all(turn, outcomes, eventual, origin, deadline)
+        for position in wave:
+            ref, outcome = operations[position].ref, outcomes[position]
+            if ref is not None:
+                known[ref] = outcome.digest if isinstance(outcome, OperationResult) else None
+
+    async def _find_all(
+        self,
+        finding: list[tuple[int, FindingOperation]],
+        outcomes: list[Outcome | None],
+        eventual: bool,
+        origin: BatchOrigin,
+        deadline: float,
+    ) -> None:
+        """Execute the keyed operations of a batch.
+
+        Under an Idempotency-Key, each is a separate request whose key includes its position. As
+        everywhere in a batch, errors are not stored.
+        """
+        if origin.key is None:
+            found = await self._merges.each([one for _, one in finding], eventual, deadline)
+        else:
+            turns = asyncio.Semaphore(KEYED_OPERATIONS_AT_ONCE)
+
+            async def alone(position: int, one: FindingOperation) -> Outcome:
+                key = f"{origin.key}\0{position}"
+                async with turns:
+                    try:
+                        done = await self._transactions.execute(
+                            [one], key, origin.principal, deadline, stores_errors=False
+                        )
+                    except KotobaError as error:
+                        error.extra.pop("index", None)
+                        return error
+                    return done.results[0]
+
+            found = await asyncio.gather(*(alone(position, one) for position, one in finding))
+        for (position, _), outcome in zip(finding, found, strict=True):
+            outcomes[position] = outcome
+
+
+def _are_known(refs: dict[str, str], known: dict[str, Digest | None]) -> bool:
+    return not refs or all(name in known for name in refs.values())
