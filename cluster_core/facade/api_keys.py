@@ -24,13 +24,13 @@ class ApiKeyApi(FacadeBase):
         ``digest`` is None for a request without a key. Before bootstrap, only the initial admin key
         is known.
         """
-        return self.lifecycle.identify(digest, may_be_old=may_be_old)
+        return self.lifecycle.authentication.identify(digest, may_be_old=may_be_old)
 
     def authenticate_key(
         self, digest: Digest | None, *, may_be_old: bool = False
     ) -> Principal | None:
         """Like :meth:`identify`, but return the key's privileges, also if it is limited."""
-        return self.lifecycle.authenticate_key(digest, may_be_old=may_be_old)
+        return self.lifecycle.authentication.authenticate_key(digest, may_be_old=may_be_old)
 
     async def log_in(
         self, name: str, password: str, *, host: str = "", may_be_old: bool = False
@@ -39,7 +39,7 @@ class ApiKeyApi(FacadeBase):
 
         Raises LoginThrottled after too many failures from there, or Overloaded.
         """
-        logins = self.lifecycle.logins(may_be_old=may_be_old)
+        logins = self.lifecycle.authentication.logins(may_be_old=may_be_old)
         return await logins.log_in(name, password, host, may_be_old=may_be_old)
 
     def renew_login(self, principal: Principal, *, may_be_old: bool = False) -> Principal | None:
@@ -47,7 +47,8 @@ class ApiKeyApi(FacadeBase):
 
         Returns None once the user is dropped or suspended, or has another password.
         """
-        return self.lifecycle.logins(may_be_old=may_be_old).renew(principal, may_be_old=may_be_old)
+        logins = self.lifecycle.authentication.logins(may_be_old=may_be_old)
+        return logins.renew(principal, may_be_old=may_be_old)
 
     async def create_key(
         self,

@@ -14,16 +14,12 @@ import logging
 import random as random_module
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cached_property
-from hmac import compare_digest
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
-from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, initial_keys
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.logins import Logins
 from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, Endpoints
 from cluster_core.catalog.password_hasher import PasswordHasher
-from cluster_core.catalog.principals import key_principal
 from cluster_core.columns.folder import DiskFolder, Folder, MemoryFolder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format
@@ -41,10 +37,9 @@ from cluster_core.common.ports import (
     Transport,
     Volume,
 )
-from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.common.scheduler import scheduler
 from cluster_core.common.supervision import Supervisor, spawn
-from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp, name_of
+from cluster_core.common.types import NodeId, NodeName, Timestamp, name_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.errors import (
@@ -63,17 +58,16 @@ from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.search.workers import SearchRuntime
+from cluster_core.server.authentication import Authentication
 from cluster_core.server.bootstrap import JOIN, admit, enter
 from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
 from cluster_core.server.health import ServerView, availability_of
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
+from cluster_core.server.local_store import LocalStore
 from cluster_core.server.migration import migrate
 from cluster_core.server.repair import REPLACE, StoreRepair
 from cluster_core.server.server import Server
-from cluster_core.storage import MemoryDisk, MemoryEngine
-from cluster_core.storage.scrub import Scrub
-from cluster_core.storage.volume import FolderVolume
 from cluster_core.topology.membership.bootstrap import (
     BOOTSTRAP,
     Bootstrap,
@@ -95,11 +89,6 @@ REMOVED: Final = (
     "empty data folder and --peers of any member"
 )
 """The command line of every release recognizes this error by its first seven words."""
-
-
-class _Authenticators(NamedTuple):
-    api_keys: ApiKeys
-    logins: Logins
 
 
 class Lifecycle:
@@ -148,13 +137,11 @@ class Lifecycle:
         self.supervisor: Supervisor = getattr(transport, "supervisor", None) or Supervisor()
         """Shared with a transport that has tasks of its own, to report their failures too."""
         self._wall: Clock = clock or SystemClock()
-        if volume is None and open_engine is None and data_dir is not None:
-            volume = _folder_volume(data_dir, config, self.memory)
-        self._volume = volume
-        self._open_engine = open_engine or (_in_memory() if volume is None else volume.open)
-        self._repair = StoreRepair(node_id, volume, self._transport, self._peers)
+        self._store = LocalStore(
+            config, self.memory, open_engine=open_engine, volume=volume, data_dir=data_dir
+        )
+        self._repair = StoreRepair(node_id, self._store.volume, self._transport, self._peers)
         self._repairing: asyncio.Task[None] | None = None
-        self._engine: Engine | None = None
         self._random: Random = random or random_module.Random()
         self._targets = Targets(config.backup.targets, open_target or open_store)
         self._other_cluster: OtherCluster = other_cluster or NoOtherCluster()
@@ -174,11 +161,9 @@ class Lifecycle:
         self._surroundings = surroundings
         self._settings = settings
         self._diagnostics: Diagnostics | None = None
-        self._authenticators: _Authenticators | None = None
-        """Those of the latest composition. They stay in use while there is none."""
-        self._before_repair: _Authenticators | None = None
-        """Set while a running server rejoins with a new store. Reads wait for it meanwhile, so they
-        must be authenticated by the credentials that it knew: the new store has none yet."""
+        self.authentication: Final = Authentication(
+            config, self._repair, is_serving=lambda: self._is_serving, trouble=lambda: self._trouble
+        )
         self._first_number = 0
         self._latest: Timestamp = 0
 
@@ -204,11 +189,11 @@ class Lifecycle:
         try:
             await self._transport.listen(address, self)
         except BaseException:
-            self._close_store()
+            self._store.close()
             raise
         if damage is not None:
             self._on_damage(damage)
-        elif self._engine is None:
+        elif self._store.engine is None:
             self._reopen_when_there_is_room()
         else:
             self._join()
@@ -222,22 +207,12 @@ class Lifecycle:
 
     async def _open(self) -> None:
         """Open the store and load this server's identity. Leaves nothing open on failure."""
-        self._engine = self._open_engine()
+        engine = self._store.open_engine()
         try:
-            self._identity = await Identity.load(self._engine, self.node_id, self._random)
+            self._identity = await Identity.load(engine, self.node_id, self._random)
         except BaseException:
-            self._close_engine()
+            self._store.close_engine()
             raise
-
-    def _close_engine(self) -> None:
-        engine, self._engine = self._engine, None
-        if engine is not None:
-            engine.close()
-
-    def _close_store(self) -> None:
-        self._close_engine()
-        if self._volume is not None:
-            self._volume.close()
 
     def _join(self) -> None:
         if self._own.initial_cluster is None:
@@ -273,14 +248,13 @@ class Lifecycle:
         if self._node is not None:
             await self._node.stop()
         await self._transport.close()
-        self._close_store()
+        self._store.close()
 
     def _on_storage_error(self, error: KotobaError) -> None:
         if isinstance(error, StorageFull):
             self._reopen_when_there_is_room()
         elif isinstance(error, StorageDamaged):
-            if self._volume is not None:  # the engine knows nothing of damage that Raft exposes
-                self._volume.mark_damaged(error.detail)
+            self._store.mark_damaged(error.detail)
             self._on_damage(error)
 
     # A damaged store.
@@ -304,9 +278,9 @@ class Lifecycle:
         if self._node is not None and self._node.host.storage_error is None:
             await self._end_composition()
         await self._repair.approval()
-        self._before_repair = self._before_repair or self._authenticators
+        self.authentication.retain()
         await self._end_composition()
-        self._close_engine()
+        self._store.close_engine()
         self._identity = self._bootstrap = self._trouble = None
         await self._until_it_succeeds(self._quarantine)
         await self._until_it_succeeds(self._open)
@@ -314,7 +288,7 @@ class Lifecycle:
         self._join()
         while not self._is_serving:  # noqa: ASYNC110 (joining has no event to wait for)
             await asyncio.sleep(RETRY_DELAY_S)
-        self._before_repair = None
+        self.authentication.release()
         self._repair.finish()
 
     async def _quarantine(self) -> None:
@@ -343,7 +317,7 @@ class Lifecycle:
                     raise
             except (RetryError, OutcomeUnknown):
                 is_same = self._is_serving and self._node is node
-                if self._before_repair is None or is_same or _is_over(deadline):
+                if not self.authentication.is_retaining or is_same or _is_over(deadline):
                     raise
             await asyncio.sleep(RETRY_DELAY_S)
 
@@ -364,11 +338,10 @@ class Lifecycle:
         while True:
             await asyncio.sleep(delay_ms / 1000)
             delay_ms = min(2 * delay_ms, delay_ms_max)
-            engine = self._engine
-            if engine is not None and not _has_room_to_open(engine):
+            if self._store.lacks_room():
                 continue
             await self._end_composition()
-            self._close_engine()
+            self._store.close_engine()
             try:
                 await self._open()
             except StorageFull as error:
@@ -451,7 +424,7 @@ class Lifecycle:
             self._on_damage(error)
 
     def _compose(self, initial_cluster: InitialCluster) -> None:
-        assert self._engine is not None
+        assert self._store.engine is not None
         wall = VerifiedWallClock(self._wall)
         clock = self._own.clock(wall, self.config.replication.clock_ceiling_ahead_ms)
         clock.resume(self._latest)
@@ -463,7 +436,7 @@ class Lifecycle:
             dial=self._peers,
             protocols=self.protocols,
             raise_format=self.raise_format,
-            engine=self._engine,
+            engine=self._store.engine,
             clock=clock,
             wall=wall,
             transport=self._transport,
@@ -484,12 +457,12 @@ class Lifecycle:
             column_folder=self.column_folder,
             memory=self.memory,
         )
-        self._authenticators = _Authenticators(self._node.api_keys, self._node.users.logins)
+        self.authentication.adopt(self._node.api_keys, self._node.users.logins)
         self._diagnostics = Diagnostics(
             self._node, self._wall, self._surroundings, lambda: self._repair.status
         )
         self._node.start()
-        self._note_admin_key(initial_cluster)
+        self.authentication.warn_if_ignored(initial_cluster)
 
     def _leave(self) -> None:
         """Stop serving after removal from the cluster. The data folder is kept, and subscribers
@@ -499,26 +472,6 @@ class Lifecycle:
             self._note_trouble(REMOVED)
             self._bus.close()
             self._leaving = spawn(self._end_composition())
-
-    def _note_admin_key(self, initial_cluster: InitialCluster) -> None:
-        """Warn if the configured admin key or first user is ignored.
-
-        It applies only at bootstrap: it may have been revoked since, while the command line of the
-        servers stays the same.
-        """
-        given = self.config.keys.admin
-        if given and not initial_cluster.admin_key:
-            log.warning(
-                "this cluster was created without an admin key, and the one given now is ignored; "
-                "make the first with: kotoba keys create NAME --role admin"
-            )
-        elif given and given != initial_cluster.admin_key:
-            log.warning("this cluster was created with another admin key; the one given is ignored")
-        if self.config.keys.first_user and initial_cluster.first_user is None:
-            log.warning(
-                "this cluster was created without a first user, and KOTOBA_AUTH is ignored; "
-                "make one with CREATE USER"
-            )
 
     def _above_earlier_numbers(self, clock: HybridClock) -> int:
         """Return a number above all request, table and heartbeat numbers of earlier compositions
@@ -587,49 +540,6 @@ class Lifecycle:
 
     # Accessors for the facade.
 
-    def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
-        """See :meth:`~cluster_core.cluster.KotobaCluster.identify`."""
-        if (known := self._known_credentials(may_be_old)) is not None:
-            return known.api_keys.identify(digest, may_be_old=may_be_old)
-        return self._initial_key(digest)
-
-    def authenticate_key(
-        self, digest: Digest | None, *, may_be_old: bool = False
-    ) -> Principal | None:
-        """See :meth:`~cluster_core.cluster.KotobaCluster.authenticate_key`."""
-        if (known := self._known_credentials(may_be_old)) is not None:
-            return known.api_keys.authenticate(digest, may_be_old=may_be_old)
-        key = self._initial_key(digest)
-        if key is None:
-            return None
-        return UNRESTRICTED if key is ANONYMOUS else key_principal(key)
-
-    def logins(self, *, may_be_old: bool) -> Logins:
-        """Return the password checker. Raises Unavailable before this server has joined."""
-        if (known := self._known_credentials(may_be_old)) is None:
-            raise Unavailable(self._trouble or "this server has not joined a cluster yet")
-        return known.logins
-
-    def _known_credentials(self, may_be_old: bool) -> _Authenticators | None:
-        if self._before_repair is not None and not self._is_serving:
-            return self._before_repair
-        damage = self._repair.status
-        if damage is not None and not may_be_old and not self._is_serving:
-            # Its credentials are unknown, and a request admitted now could run after the repair.
-            raise Unavailable(damage.describe())
-        return self._authenticators
-
-    def _initial_key(self, digest: Digest | None) -> ApiKey | None:
-        """Identify a request by the configuration alone, before this server has joined."""
-        given = self.config.keys
-        if not (given.admin or given.first_user):
-            return ANONYMOUS
-        if digest is None:
-            return None
-        if compare_digest(digest, given.admin):
-            return initial_keys(digest)[0]
-        raise Unavailable(self._trouble or "this server has not joined a cluster yet")
-
     def bus(self) -> EventBus:
         """Return the event bus. Raises Unavailable once this server has been removed."""
         if self._was_removed:
@@ -660,7 +570,7 @@ class Lifecycle:
 
     @property
     def engine(self) -> Engine | None:
-        return self._engine
+        return self._store.engine
 
     @property
     def observed(self) -> ServerView:
@@ -675,9 +585,9 @@ class Lifecycle:
             trouble = next(
                 (task.describe(self.node_id) for task in failing if task.is_fatal), trouble
             )
-        scrubbed = 0 if self._volume is None else self._volume.scrubbed_bytes
+        scrubbed = self._store.scrubbed_bytes
         return ServerView(
-            self.node_id, self.config, self._engine, node, trouble, waits, failing, damage, scrubbed
+            self.node_id, self.config, self.engine, node, trouble, waits, failing, damage, scrubbed
         )
 
     async def examine(self, is_shown: Callable[[str], bool] = lambda _name: True) -> Facts:
@@ -736,24 +646,5 @@ class Lifecycle:
         )
 
 
-def _folder_volume(data_dir: Path, config: ClusterConfig, memory: MemoryBudget) -> Volume:
-    scrub = Scrub(
-        config.storage.scrub_bytes_per_s, config.replication.consistency_check_interval_ms / 1000
-    )
-    return FolderVolume(
-        data_dir, reserve_bytes=config.storage.reserve_bytes, scrub=scrub, memory=memory
-    )
-
-
-def _in_memory() -> Callable[[], Engine]:
-    disk = MemoryDisk()
-    return lambda: MemoryEngine(disk)
-
-
 def _is_over(deadline: float) -> bool:
     return asyncio.get_running_loop().time() + RETRY_DELAY_S >= deadline
-
-
-def _has_room_to_open(engine: Engine) -> bool:
-    """Half of the reserve, held or free, is enough to start with."""
-    return 2 * engine.room_bytes() >= max(1, engine.reserve_bytes)
