@@ -15,7 +15,7 @@ from typing import Final
 
 from starlette.types import Scope
 
-from cluster_core.common.principals import USER_PREFIX
+from cluster_core.common.security.principals import USER_PREFIX
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH
 from kotoba_server.request_ids import request_id_of
 

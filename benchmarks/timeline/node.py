@@ -21,8 +21,8 @@ from cluster_core.raft import Ready
 from cluster_core.raft.messages import Append, AppendReply, Entry, Message
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import PeerRpc
 from kotoba_server.cli import server
 from kotoba_server.http.protocol import BoundedHttp
 

@@ -26,10 +26,10 @@ from cluster_core.catalog.credentials import (
     id_of,
 )
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.principals import ALL_DATABASES, UNRESTRICTED, Principal
+from cluster_core.common.security.principals import ALL_DATABASES, UNRESTRICTED, Principal
 from cluster_core.common.types import Digest, NodeId, Timestamp
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, TooLarge
-from cluster_core.replication.methods import TEXT, Method, RequestT
+from cluster_core.replication.messaging.methods import TEXT, Method, RequestT
 
 __all__ = [
     "ANONYMOUS",

@@ -30,8 +30,8 @@ from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.status import UpgradeStatus
 from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError, Refused
-from cluster_core.replication.methods import EMPTY, Codec, Method
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.topology.membership.members import MemberList
 
 __all__ = ["ClusterVersion"]

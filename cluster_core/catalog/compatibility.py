@@ -24,7 +24,7 @@ from cluster_core.common.types import NodeId
 from cluster_core.common.versions import COMPATIBILITY_LEVELS, require_version
 from cluster_core.errors import InvalidRequest, OutcomeUnknown, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.topology.membership.members import MemberList
 
 __all__ = ["Compatibility"]

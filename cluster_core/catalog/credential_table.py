@@ -32,7 +32,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import InvalidRequest, KotobaError, ReadOnly, TooLarge, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import Codec, Method
+from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 

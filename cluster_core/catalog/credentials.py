@@ -9,8 +9,8 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import replace
 
-from cluster_core.common.passwords import USER_NAME_PATTERN, PasswordHash
-from cluster_core.common.principals import ALL_DATABASES, PRIVILEGES, Privilege
+from cluster_core.common.security.passwords import USER_NAME_PATTERN, PasswordHash
+from cluster_core.common.security.principals import ALL_DATABASES, PRIVILEGES, Privilege
 from cluster_core.common.types import Digest, Timestamp
 
 __all__ = [

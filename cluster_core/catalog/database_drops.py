@@ -31,7 +31,7 @@ from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Codec, Method
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys

@@ -56,7 +56,7 @@ from cluster_core.errors import (
 )
 from cluster_core.raft import Role
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.topology.placement.layout import Wanted

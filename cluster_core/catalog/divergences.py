@@ -15,7 +15,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common import versions
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import StorageDamaged
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.storage import keys
 
 __all__ = ["Divergences"]

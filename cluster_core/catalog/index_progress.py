@@ -27,7 +27,7 @@ from cluster_core.graph.indexes.definitions import (
     has_rule,
     name_of,
 )
-from cluster_core.replication.methods import EMPTY, Codec, Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method, RequestT, ResponseT
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys

@@ -50,7 +50,7 @@ from cluster_core.graph.model.values import Problem, invalid
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.graph.requests.validation import check_operation
 from cluster_core.replication.evaluation import Draft, Evaluation, read_definitions
-from cluster_core.replication.methods import Codec, Method
+from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys

@@ -42,7 +42,7 @@ from cluster_core.graph.indexes.unique import (
 from cluster_core.graph.model.records import all_properties, record_entity
 from cluster_core.graph.model.work import BACKFILL_WORK, record_slices
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys

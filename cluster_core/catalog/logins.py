@@ -29,8 +29,8 @@ from typing import Final
 
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.password_hasher import PasswordHasher
-from cluster_core.common.passwords import SALT_BYTES, PasswordHash
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.passwords import SALT_BYTES, PasswordHash
+from cluster_core.common.security.principals import Principal
 from cluster_core.errors import LoginThrottled, Overloaded
 
 __all__ = ["Logins", "source_of"]

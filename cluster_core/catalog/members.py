@@ -19,7 +19,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, TEXT, Method
+from cluster_core.replication.messaging.methods import EMPTY, TEXT, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys

@@ -24,7 +24,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router

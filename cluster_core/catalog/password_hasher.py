@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Final
 
-from cluster_core.common.passwords import PasswordHash, hash_password
+from cluster_core.common.security.passwords import PasswordHash, hash_password
 from cluster_core.errors import Overloaded
 
 __all__ = ["QUEUED_MAX", "QUEUED_PER_SOURCE_MAX", "PasswordHasher"]

@@ -42,7 +42,7 @@ from cluster_core.errors import (
 )
 from cluster_core.raft import Configuration, decode_configuration, encode_configuration
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Codec, Method
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys

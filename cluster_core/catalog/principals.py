@@ -21,7 +21,7 @@ from cluster_core.catalog.credentials import (
     User,
     id_of,
 )
-from cluster_core.common.principals import (
+from cluster_core.common.security.principals import (
     ALL_DATABASES,
     DEFAULT_HOME,
     PRIVILEGES,

@@ -38,15 +38,15 @@ from cluster_core.catalog.credentials import (
 from cluster_core.catalog.logins import Logins, source_of
 from cluster_core.catalog.password_hasher import PasswordHasher
 from cluster_core.common.activity import ClientInfo
-from cluster_core.common.passwords import (
+from cluster_core.common.ports import Random
+from cluster_core.common.security.passwords import (
     SALT_BYTES,
     USER_NAME_PATTERN,
     FirstUser,
     PasswordHash,
     require_valid_password,
 )
-from cluster_core.common.ports import Random
-from cluster_core.common.principals import ALL_DATABASES, UNRESTRICTED, Privilege
+from cluster_core.common.security.principals import ALL_DATABASES, UNRESTRICTED, Privilege
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, TooLarge
 
 __all__ = [

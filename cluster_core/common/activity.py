@@ -8,7 +8,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from cluster_core.common.principals import UNRESTRICTED, Principal
+from cluster_core.common.security.principals import UNRESTRICTED, Principal
 
 __all__ = [
     "DATABASE",

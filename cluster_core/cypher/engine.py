@@ -22,12 +22,13 @@ from msgspec.structs import replace
 from cluster_core.columns.data_file import CacheFailed, NoRoom
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.redaction import password_offset
-from cluster_core.cypher.administration import AdministrationProgram
+from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.binder.bound_tree import CallProcedure
 from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.binder.review import review
 from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.commands.administration import AdministrationProgram
+from cluster_core.cypher.commands.schema import SchemaProgram
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.explain import encoded_steps, explained
 from cluster_core.cypher.fragments import (
@@ -51,7 +52,6 @@ from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.pipeline import flow
 from cluster_core.cypher.runtime.result import ResultBuffer
-from cluster_core.cypher.schema import SchemaProgram
 from cluster_core.cypher.statements import Access, Program, Table
 from cluster_core.cypher.store import GraphStatistics, Store
 from cluster_core.cypher.values import Datum

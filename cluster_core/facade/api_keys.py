@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster_core.catalog.api_keys import ApiKey, Role
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from cluster_core.common.types import (
     Digest,
     Timestamp,

@@ -12,7 +12,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import Engine
-from cluster_core.common.principals import UNRESTRICTED, Principal
+from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.common.types import (
     GroupId,
     Timestamp,

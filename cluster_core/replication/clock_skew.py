@@ -44,7 +44,7 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.rpc import PeerRpc
 
 __all__ = ["ClockSkewMonitor", "VerifiedWallClock"]
 

@@ -45,9 +45,9 @@ from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.led_groups import Indexes, LedGroups
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.subscriptions import Subscriptions
 
 __all__ = ["NOTHING_CLOSED", "Announcement", "ClosedTimestamps", "Point"]

@@ -43,10 +43,10 @@ from cluster_core.graph.model.events import EventType
 from cluster_core.raft.messages import CHECKPOINT
 from cluster_core.raft.quorum import VoteResult
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.mvcc_gc import RetainedVersionFilter
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import PeerRpc
 from cluster_core.storage import keys
 
 __all__ = ["ConsistencyChecker"]

@@ -31,11 +31,11 @@ from cluster_core.graph.indexes.definitions import (
 from cluster_core.graph.indexes.unique import UniqueIndexes, edge_indexes, replacing, with_labels
 from cluster_core.graph.model.records import record_entity
 from cluster_core.replication.command import Command, encode_command
-from cluster_core.replication.intents import Intent, encode_intent
-from cluster_core.replication.locks import LockTable
+from cluster_core.replication.locking.intents import Intent, encode_intent
+from cluster_core.replication.locking.locks import LockTable
+from cluster_core.replication.locking.segments import SegmentIndex, is_segment
+from cluster_core.replication.locking.writer_queue import WriterQueue
 from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
-from cluster_core.replication.segments import SegmentIndex, is_segment
-from cluster_core.replication.writer_queue import WriterQueue
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.dead_spans import DeadSpans
 

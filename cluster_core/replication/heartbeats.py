@@ -43,9 +43,9 @@ from cluster_core.errors import ClockCeiling
 from cluster_core.replication.closed_timestamps import Announcement, ClosedTimestamps
 from cluster_core.replication.host import Heard, ReplicationHost
 from cluster_core.replication.led_groups import Indexes, LedGroups
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.replica_tables import Here, ReplicaTables
-from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.subscriptions import Subscriptions
 
 __all__ = ["CoalescedHeartbeats"]

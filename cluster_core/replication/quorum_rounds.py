@@ -24,9 +24,9 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
+from cluster_core.replication.messaging.rpc import read_answer
 from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import read_answer
 
 __all__ = ["QuorumRounds", "Round"]
 

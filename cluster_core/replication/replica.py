@@ -32,7 +32,7 @@ from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.applied_catalogs import AppliedCatalogs
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import Draft, Evaluation, read_horizon
-from cluster_core.replication.intents import IntentIndex, decode_stored_intent
+from cluster_core.replication.locking.intents import IntentIndex, decode_stored_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
 from cluster_core.replication.waiters import Waiters

@@ -12,12 +12,12 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of, title_of
 from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
-from cluster_core.replication.database_rpc import DatabaseRpc
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.methods import TEXT, Codec, Method, RequestT, ResponseT
+from cluster_core.replication.messaging.database_rpc import DatabaseRpc
+from cluster_core.replication.messaging.methods import TEXT, Codec, Method, RequestT, ResponseT
+from cluster_core.replication.messaging.rpc import PeerRpc, Rpc
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import PeerRpc, Rpc
 from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["Router", "confirm"]

@@ -15,7 +15,7 @@ from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, initial_ke
 from cluster_core.catalog.logins import Logins
 from cluster_core.catalog.principals import key_principal
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.principals import UNRESTRICTED, Principal
+from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.common.types import Digest
 from cluster_core.errors import (
     Unavailable,

@@ -16,7 +16,7 @@ from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
-from cluster_core.replication.database_rpc import database_of
+from cluster_core.replication.messaging.database_rpc import database_of
 from cluster_core.replication.router import Router
 from cluster_core.server.database import Database, Shared
 from cluster_core.storage.database_folders import database_folder, databases_in

@@ -22,7 +22,7 @@ from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import is_constraint
 from cluster_core.jobs.ingest.job import JOB, decode_job
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.server.database import Database
 from cluster_core.server.diagnostics import (
     DatabaseFacts,

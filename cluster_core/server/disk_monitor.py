@@ -22,8 +22,8 @@ from cluster_core.common.types import NodeId
 from cluster_core.errors import StorageFull
 from cluster_core.graph.model.events import EventType
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.methods import EMPTY, Method
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.methods import EMPTY, Method
+from cluster_core.replication.messaging.rpc import PeerRpc
 
 __all__ = ["DiskMonitor"]
 

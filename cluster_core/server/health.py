@@ -20,8 +20,8 @@ from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, StorageState
-from cluster_core.common.principals import UNRESTRICTED, Principal
 from cluster_core.common.release import VERSION
+from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.common.status import (
     ClusterStatus,
     DamageStatus,

@@ -17,7 +17,7 @@ from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
 from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.replication.clock_skew import ClockSkewMonitor
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.relay import Relay
+from cluster_core.replication.messaging.relay import Relay
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import Receiver
 from cluster_core.replication.watches import Selection

@@ -17,7 +17,7 @@ import msgspec
 from cluster_core.common.config import MembershipConfig
 from cluster_core.common.ports import Random
 from cluster_core.common.types import NodeId
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.topology.membership.failure_detector import (
     AwakeTime,
     FailureDetector,

@@ -80,7 +80,7 @@ from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, encod
 from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.flush_loop import CEILING_KEY
-from cluster_core.replication.intents import Intent, encode_intent
+from cluster_core.replication.locking.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import APPLIED_STATE, applied_state
 from cluster_core.storage import RocksEngine, keys

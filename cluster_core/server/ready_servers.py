@@ -11,8 +11,8 @@ from typing import Final
 
 from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.common.types import NodeId
-from cluster_core.replication.methods import EMPTY, Method
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.methods import EMPTY, Method
+from cluster_core.replication.messaging.rpc import PeerRpc
 
 __all__ = ["ReadyServers"]
 

@@ -41,7 +41,7 @@ from cluster_core.errors import (
     KotobaError,
     Refused,
 )
-from cluster_core.replication.methods import RAW, Method
+from cluster_core.replication.messaging.methods import RAW, Method
 from cluster_core.topology.membership.bootstrap import Profile
 from cluster_core.topology.membership.members import MEMBERS_MAX, Damage, MemberList
 

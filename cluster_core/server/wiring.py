@@ -62,11 +62,11 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.replication.heartbeats import CoalescedHeartbeats
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.messaging.relay import Relay
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.mvcc_gc import MvccGarbageCollector
-from cluster_core.replication.relay import Relay
 from cluster_core.replication.replica_tables import ReplicaTables
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.replication.snapshots.channels import Channels
 from cluster_core.replication.subscriptions import Subscriptions

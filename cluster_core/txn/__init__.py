@@ -19,7 +19,7 @@ may always wait. Statements read a snapshot without locks and are made serializa
 *read-set validation* at commit (``read_validation.py``). If a statement has searched, the
 partitions that it only read validate without a log entry (``unlocked_reads.py``,
 ``validation_round.py``). Small statements that change the same entity queue for *advisory locks*,
-which only spare them conflicts (``replication/writer_queue.py``).
+which only spare them conflicts (``replication/locking/writer_queue.py``).
 
 **Recovery** (``recovery.py``, driven by ``sweep.py``). If a coordinator falls silent, the home's
 current leader decides from the record. A missing record means abort.

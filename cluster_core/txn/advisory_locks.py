@@ -1,4 +1,4 @@
-"""Requests for the advisory locks of ``replication/writer_queue.py``.
+"""Requests for the advisory locks of ``replication/locking/writer_queue.py``.
 
 They need no quorum and report no failure: a transaction without its locks is merely more likely to
 conflict.
@@ -16,7 +16,7 @@ import msgspec
 from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
-from cluster_core.replication.methods import EMPTY, Codec, Method
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.router import Router
 
 __all__ = ["AdvisoryLocks", "EntityKey"]

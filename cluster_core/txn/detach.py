@@ -50,7 +50,7 @@ from cluster_core.graph.evaluation.evaluate_write_set import Writes, delete_edge
 from cluster_core.graph.evaluation.parts import Change, DropEdge, DropEdgeIn, encode_change
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Codec, Method
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.storage import keys

@@ -46,7 +46,7 @@ from cluster_core.graph.evaluation.parts import DropEdge, LockKind, encode_chang
 from cluster_core.graph.indexes.definitions import PRESENT
 from cluster_core.graph.model.records import EDGE, VERTEX, edge_ends, record_kind
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc

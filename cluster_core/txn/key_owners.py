@@ -20,7 +20,7 @@ from cluster_core.graph.evaluation.key_ownership import is_dropped, owner_of
 from cluster_core.graph.evaluation.parts import LockKind
 from cluster_core.graph.indexes.unique import DROPPED, UniqueKey, lock_of, partition_of_key
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.router import Router, confirm
 
 __all__ = ["KeyOwners"]

@@ -43,12 +43,17 @@ from cluster_core.graph.evaluation.parts import (
 )
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.intents import Intent
-from cluster_core.replication.locks import Priority
-from cluster_core.replication.methods import Method
+from cluster_core.replication.locking.intents import Intent
+from cluster_core.replication.locking.locks import Priority
+from cluster_core.replication.locking.segments import (
+    is_complete,
+    is_segment,
+    outcome_key,
+    transaction_of,
+)
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.segments import is_complete, is_segment, outcome_key, transaction_of
 from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.read_validation import (

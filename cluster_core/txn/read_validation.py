@@ -37,9 +37,9 @@ from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.graph.indexes.unique import index_of
 from cluster_core.graph.model.records import EDGE, VERTEX, edge_ends
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.intents import Intent
+from cluster_core.replication.locking.intents import Intent
+from cluster_core.replication.locking.segments import is_segment, transaction_of
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.segments import is_segment, transaction_of
 from cluster_core.storage import keys
 
 __all__ = [

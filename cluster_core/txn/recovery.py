@@ -31,11 +31,11 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.intents import StoredIntent
-from cluster_core.replication.methods import Method
+from cluster_core.replication.locking.intents import StoredIntent
+from cluster_core.replication.locking.segments import is_segment, transaction_of
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
-from cluster_core.replication.segments import is_segment, transaction_of
 from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import forget

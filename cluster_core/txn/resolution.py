@@ -26,8 +26,8 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.values import encode_message, message_decoder
+from cluster_core.replication.messaging.rpc import decoded
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import decoded
 from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.detach import EdgeDeletion

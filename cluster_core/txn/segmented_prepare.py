@@ -41,9 +41,9 @@ from cluster_core.errors import (
 from cluster_core.graph.evaluation.parts import Part
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.values import encode_message, message_decoder
-from cluster_core.replication.methods import EMPTY, Codec, Method
+from cluster_core.replication.locking.segments import segment_id
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
-from cluster_core.replication.segments import segment_id
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.participant import LocksHeld, Participant
 from cluster_core.txn.read_validation import read_set_among, validate_locked_lists

@@ -55,10 +55,10 @@ from cluster_core.errors import (
 from cluster_core.graph.evaluation.parts import Part
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.intents import Intent
+from cluster_core.replication.locking.intents import Intent
+from cluster_core.replication.messaging.rpc import NO_ANSWER, decoded
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
-from cluster_core.replication.rpc import NO_ANSWER, decoded
 from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction

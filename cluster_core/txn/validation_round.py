@@ -12,8 +12,8 @@ on, and so does any successor, which needs the vote of one of them.
 Rows that pass may be returned to a client, so a leader does not pass a snapshot that its
 acknowledgement barrier would hold (``replication/ack_barrier.py``).
 
-A round can also take advisory locks that are free (``replication/writer_queue.py``). It never waits
-for one.
+A round can also take advisory locks that are free (``replication/locking/writer_queue.py``). It
+never waits for one.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from cluster_core.errors import Conflict, KotobaError, NoLeader, error_from_fiel
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
-from cluster_core.replication.locks import Priority
+from cluster_core.replication.locking.locks import Priority
 from cluster_core.replication.quorum_rounds import QuorumRounds, Round
 from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router

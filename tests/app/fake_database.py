@@ -18,7 +18,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from cluster_core.common.status import (
     BackupJobStatus,
     BackupStatus,

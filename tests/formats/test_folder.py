@@ -8,8 +8,8 @@ import pytest
 
 from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.ports import DATA
-from cluster_core.replication.intents import decode_intent
-from cluster_core.replication.segments import is_segment
+from cluster_core.replication.locking.intents import decode_intent
+from cluster_core.replication.locking.segments import is_segment
 from cluster_core.storage import RocksEngine, keys
 from tests.formats.folder import KEPT, as_text, opened, read_all, unpack
 

@@ -29,10 +29,10 @@ from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_re
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.values import Value, encode_message
 from cluster_core.raft.messages import CONFIGURATION, Append, Entry, Heartbeat, SnapshotOffer, Vote
-from cluster_core.replication import rpc
 from cluster_core.replication.command import Command, encode_command
-from cluster_core.replication.intents import Intent, encode_intent
+from cluster_core.replication.locking.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
+from cluster_core.replication.messaging import rpc
 from cluster_core.replication.snapshots.messages import Begin, Header
 from cluster_core.storage import MemoryDisk, MemoryEngine
 from cluster_core.topology.membership.bootstrap import (

@@ -29,7 +29,7 @@ from cluster_core.cypher.fragments import FragmentRequest, Piece
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.evaluation.keyed_operations import MergeNode
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
-from cluster_core.replication.relay import STABLE_S
+from cluster_core.replication.messaging.relay import STABLE_S
 from cluster_core.scan.plan import Count
 from cluster_core.server.ready_servers import _READY
 from tests.simulation.clients.detach import HUB_LIMITS

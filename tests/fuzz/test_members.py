@@ -21,8 +21,8 @@ from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, RetryError
 from cluster_core.raft.messages import Message
-from cluster_core.replication.relay import Relay
-from cluster_core.replication.rpc import RAFT, RELAY, REPLY, REQUEST, Frame, PeerRpc
+from cluster_core.replication.messaging.relay import Relay
+from cluster_core.replication.messaging.rpc import RAFT, RELAY, REPLY, REQUEST, Frame, PeerRpc
 from cluster_core.replication.snapshots.messages import SNAPSHOT
 from cluster_core.server.lifecycle import Lifecycle
 from tests.fuzz.life import LIFE, be_restored_and_followed, live

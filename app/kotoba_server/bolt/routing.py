@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from cluster_core.catalog.databases import DatabaseNotFound
 from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from kotoba_server.gateway.ports import Database
 
 __all__ = ["database_name", "has_graph", "route_response", "routing_table"]

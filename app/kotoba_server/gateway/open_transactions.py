@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from cluster_core.common.activity import ClientInfo
-from cluster_core.common.principals import Privilege
+from cluster_core.common.security.principals import Privilege
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.gateway.access.admission import require_still
 from kotoba_server.gateway.ports import Database, Graph

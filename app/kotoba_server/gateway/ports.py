@@ -11,7 +11,7 @@ from cluster_core.common.activity import ClientInfo, RunningTransactions, Termin
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ServerMetrics
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from cluster_core.common.status import (
     BackupJobStatus,
     ClusterStatus,

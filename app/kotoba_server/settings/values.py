@@ -9,7 +9,7 @@ from typing import Final
 
 from pydantic import SecretStr
 
-from cluster_core.common.passwords import (
+from cluster_core.common.security.passwords import (
     PASSWORD_LENGTH_MAX,
     PASSWORD_LENGTH_MIN,
     USER_NAME_PATTERN,

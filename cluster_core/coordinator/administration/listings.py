@@ -21,7 +21,7 @@ from cluster_core.catalog.credentials import (
 from cluster_core.catalog.principals import Principals, key_principal
 from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, PUBLIC, Grant, User, UserRole
 from cluster_core.common.activity import DATABASE
-from cluster_core.common.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
+from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
 from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.coordinator.administration.databases import completion, listed_databases

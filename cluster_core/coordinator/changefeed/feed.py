@@ -55,7 +55,7 @@ from cluster_core.graph.evaluation.parts import decode_change
 from cluster_core.graph.model.cid import cid_text, parse_cid
 from cluster_core.graph.model.events import Change, Resolved
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys

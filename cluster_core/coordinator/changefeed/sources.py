@@ -15,7 +15,7 @@ from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import HistoryCollected, HistoryLost, KotobaError, NoLeader
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
-from cluster_core.replication.methods import Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router

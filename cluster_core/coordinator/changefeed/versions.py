@@ -20,7 +20,7 @@ from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.errors import NoLeader
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.events import Change
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 

@@ -8,7 +8,7 @@ import msgspec
 
 from cluster_core.common.deadlines import Milliseconds
 from cluster_core.common.types import ID_BYTES, Partition
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.scan.host import ReadPoint
 from cluster_core.storage import keys
 

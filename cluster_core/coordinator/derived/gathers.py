@@ -36,8 +36,8 @@ from cluster_core.errors import NoLeader, OutcomeUnknown, Unavailable
 from cluster_core.graph.model.records import all_properties
 from cluster_core.graph.model.values import Value, encode_message, message_decoder
 from cluster_core.graph.model.work import SLICE_WORK, record_slices
+from cluster_core.replication.messaging.rpc import decoded
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import decoded
 from cluster_core.scan.host import ReadPoint
 
 __all__ = ["GatherClient", "GatherServer"]

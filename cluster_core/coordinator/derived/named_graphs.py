@@ -28,7 +28,7 @@ from cluster_core.common.tenants import OWNER, Owner, Tenant, fits_reserve, owne
 from cluster_core.common.types import NodeId
 from cluster_core.common.versions import NAMED_GRAPHS, require_version
 from cluster_core.errors import KotobaError, NotFound, TooLarge, Unavailable
-from cluster_core.replication.methods import EMPTY, RAW, Method
+from cluster_core.replication.messaging.methods import EMPTY, RAW, Method
 from cluster_core.replication.router import Router, confirm
 
 __all__ = ["NamedGraphs"]

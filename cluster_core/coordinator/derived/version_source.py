@@ -34,7 +34,7 @@ from cluster_core.common.types import (
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
 from cluster_core.graph.model.records import stripped
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadAgain, ReadPoint

@@ -46,8 +46,8 @@ from cluster_core.graph.model.entities import Entity
 from cluster_core.graph.model.records import decode_record, edge_ends, is_named
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.messaging.rpc import decoded
 from cluster_core.replication.router import RETRY_DELAY_S, Router
-from cluster_core.replication.rpc import decoded
 from cluster_core.replication.waiters import Waiters
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.local import run_task_bytes

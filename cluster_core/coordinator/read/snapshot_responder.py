@@ -15,9 +15,9 @@ from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.errors import NoLeader
 from cluster_core.replication.ack_barrier import Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.messaging.rpc import NO_ANSWER
 from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import NO_ANSWER
 
 __all__ = ["YES", "Release", "RoundRequest", "RoundResponse", "SnapshotResponder"]
 

@@ -26,8 +26,8 @@ from cluster_core.coordinator.read.snapshot_responder import (
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.replication.ack_barrier import HOLD_S_MAX
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
+from cluster_core.replication.messaging.rpc import read_answer
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import read_answer
 from cluster_core.scan.host import ReadPoint
 from cluster_core.topology.placement.table import GroupTable
 

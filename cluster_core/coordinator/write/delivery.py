@@ -41,8 +41,8 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     TransactionResult,
 )
+from cluster_core.replication.messaging.rpc import decoded
 from cluster_core.replication.router import RETRY_DELAY_S, Router
-from cluster_core.replication.rpc import decoded
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.edge_batches import Bundles
 from cluster_core.txn.executor import Executor

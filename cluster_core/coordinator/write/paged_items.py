@@ -20,7 +20,7 @@ from cluster_core.errors import NoLeader, OutcomeUnknown
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.graph.model.values import encode_message, message_decoder
-from cluster_core.replication.rpc import Rpc, decoded
+from cluster_core.replication.messaging.rpc import Rpc, decoded
 from cluster_core.txn.items import TransactionItem
 
 __all__ = ["PagedItems"]

@@ -15,13 +15,13 @@ from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_
 from cluster_core.cypher.binder.projections import bind_projection, bind_row_count
 from cluster_core.cypher.binder.scopes import Scope, StatementInfo
 from cluster_core.cypher.binder.type_inference import item_kind, require
+from cluster_core.cypher.commands.transactions import TRANSACTION_COMMANDS
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Placed, Slot, Variable
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.procedures import SHOWN
-from cluster_core.cypher.transaction_commands import TRANSACTION_COMMANDS
 from cluster_core.cypher.values import Kind
 from cluster_core.files.files import CsvFormat
 

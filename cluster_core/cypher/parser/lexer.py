@@ -6,7 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.redaction import password_offset
+from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.errors import TooLarge
 

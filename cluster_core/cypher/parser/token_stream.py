@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
-from cluster_core.common.redaction import password_offset
+from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.cypher.parser.expressions import Placed, Variable
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of

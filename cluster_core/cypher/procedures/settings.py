@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.common.principals import UNRESTRICTED
+from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.procedures.arguments import present
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Store

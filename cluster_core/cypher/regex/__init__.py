@@ -1,1 +1,1 @@
-"""Translation of Java's regular expressions, which Cypher's ``=~`` takes, to those of RE2."""
+"""Java's regular expressions: their translation to those of RE2, matching and search."""

@@ -25,7 +25,7 @@ from cluster_core.jobs.backup.jobs import ALL_DATABASES, Backup, BackupJob, Back
 from cluster_core.jobs.backup.pins import OF_BACKUPS, Pin, Pins
 from cluster_core.jobs.backup.sources import online
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 

@@ -38,7 +38,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.model.values import invalid
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Codec, Method
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.mvcc_gc import Pinned, pin, pinned
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm

@@ -33,7 +33,7 @@ from cluster_core.jobs.backup.pins import collected
 from cluster_core.jobs.backup.scanner import BackupScanner, Found
 from cluster_core.jobs.backup.throttle import Share, Throttle
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 

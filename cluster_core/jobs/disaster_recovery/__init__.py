@@ -32,7 +32,7 @@ could make a server delete the only copy of a partition.
 lists (``databases.py``). Their rows get the continuing replicas as founders.
 
 **Transactions stay atomic only within each partition.** Ordinary transaction recovery decides the
-intents that are left, from whatever records survive (see also ``replication/segments.py``).
+intents that are left, from whatever records survive (see also ``replication/locking/segments.py``).
 
 **A partition with no surviving replica starts empty.** Otherwise every query would wait for it.
 

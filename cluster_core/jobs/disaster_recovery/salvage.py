@@ -51,7 +51,7 @@ from cluster_core.jobs.rebalance.local_replicas import (
 )
 from cluster_core.raft.messages import Entry, HardState
 from cluster_core.replication.command import Command, decode_command
-from cluster_core.replication.intents import StoredIntent, decode_stored_intent
+from cluster_core.replication.locking.intents import StoredIntent, decode_stored_intent
 from cluster_core.replication.log_store import INITIAL_TERM, LogStore
 from cluster_core.replication.replica import applied_state, read_applied
 from cluster_core.storage import keys

@@ -33,7 +33,7 @@ from cluster_core.jobs.ingest.job import JOB, IngestJob, encode_job, newest_job
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S
 from cluster_core.jobs.ingest.planning import RestorePlanner, RestoreRequest, begun, is_repeated
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.router import confirm
 
 __all__ = ["NewDatabases"]

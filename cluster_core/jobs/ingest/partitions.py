@@ -34,7 +34,7 @@ from cluster_core.jobs.ingest.external_sort import by_table, chunks_of, encoded_
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Codec, Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.replication.replica import Replica

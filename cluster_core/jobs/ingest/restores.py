@@ -47,7 +47,7 @@ from cluster_core.jobs.ingest.planning import RestoreRequest, begun
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.router import Router, confirm
 
 __all__ = ["INITIAL_PATTERN", "Restores", "given_up"]

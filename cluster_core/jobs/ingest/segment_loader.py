@@ -42,8 +42,8 @@ from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
 from cluster_core.jobs.ingest.job import IngestJob, Tally, sum_bytes
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, IngestPartitions, pieces_of
-from cluster_core.replication.methods import Method
-from cluster_core.replication.rpc import Rpc
+from cluster_core.replication.messaging.methods import Method
+from cluster_core.replication.messaging.rpc import Rpc
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
     decode_idempotency_record,

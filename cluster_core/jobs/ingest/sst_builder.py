@@ -23,7 +23,7 @@ from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions
 from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.methods import RAW, Method
+from cluster_core.replication.messaging.methods import RAW, Method
 from cluster_core.replication.router import confirm
 
 __all__ = ["SstBuilder"]

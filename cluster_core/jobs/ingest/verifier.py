@@ -31,7 +31,7 @@ from cluster_core.jobs.ingest.sst_builder import SstBuilder
 from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.jobs.ingest.tally import CountContext, RecordCounter, count_entries
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys, mvcc
 

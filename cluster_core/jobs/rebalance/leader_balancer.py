@@ -21,7 +21,7 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
 from cluster_core.errors import OutcomeUnknown
 from cluster_core.raft.roles import Role
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.watches import Selection

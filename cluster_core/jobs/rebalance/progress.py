@@ -25,7 +25,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.status import MoveStatus, RebalancingStatus
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, name_of
 from cluster_core.jobs.rebalance.rebalancer import Rebalancer
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.snapshots import Sender

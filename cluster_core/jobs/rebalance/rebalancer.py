@@ -31,7 +31,7 @@ from cluster_core.common.deadlines import Ticker
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.errors import InvalidRequest, KotobaError, NoLeader
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys

@@ -20,7 +20,7 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.backup.pins import Pins
 from cluster_core.jobs.standby.protocol import StandbyRequest
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 
 __all__ = ["OldStandbys"]
 

@@ -37,7 +37,7 @@ from cluster_core.graph.indexes.unique import edge_indexes, index_of, unique_ind
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions, all_of
 from cluster_core.jobs.standby.windows import Load, Loads, Version, Window, derived_of
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import EMPTY, Codec, Method
+from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.replication.replica import Replica

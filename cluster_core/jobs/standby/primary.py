@@ -41,7 +41,7 @@ from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import RAW, Method
+from cluster_core.replication.messaging.methods import RAW, Method
 
 __all__ = ["Primary", "pin_of"]
 

@@ -29,7 +29,7 @@ from cluster_core.common.types import NodeId
 from cluster_core.jobs.backup.pins import PINS_MAX, Pins
 from cluster_core.jobs.standby.state import StandbyStateTable
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 
 __all__ = ["PATIENCE_S", "RestartFence"]
 

@@ -46,7 +46,7 @@ from cluster_core.jobs.standby.restart_fence import RestartFence
 from cluster_core.jobs.standby.state import StandbyState, state_in
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.methods import Codec, Method
+from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import Router
 from cluster_core.topology.membership.bootstrap import InitialCluster
 

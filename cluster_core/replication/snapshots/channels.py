@@ -1,7 +1,7 @@
 """Channels of snapshot transfers.
 
 A transfer uses separate calls, so that it delays no heartbeat. While the direct link to the
-receiver is broken, its requests share the tunnel with the other frames (``relay.py``).
+receiver is broken, its requests share the tunnel with the other frames (``messaging/relay.py``).
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Transport
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.errors import NoLeader, Unreachable
-from cluster_core.replication.methods import RAW, Method
-from cluster_core.replication.relay import Relay
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.methods import RAW, Method
+from cluster_core.replication.messaging.relay import Relay
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.snapshots.messages import SNAPSHOT
 from cluster_core.replication.snapshots.receiver import Receiver
 

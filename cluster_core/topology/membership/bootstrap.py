@@ -36,8 +36,8 @@ import msgspec
 from cluster_core.common import versions
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
-from cluster_core.common.passwords import FirstUser, PasswordHash
 from cluster_core.common.ports import Protocols, Transport
+from cluster_core.common.security.passwords import FirstUser, PasswordHash
 from cluster_core.common.types import (
     NODE_ID_PATTERN,
     Address,

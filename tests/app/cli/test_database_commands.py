@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import Forbidden
 from kotoba_server.cli import run

@@ -12,7 +12,8 @@ from unittest.mock import patch
 import pytest
 
 from cluster_core.files.lines import ROW_BYTES_MAX
-from kotoba_server.importer.formats import delimited, guess_format, text_files
+from kotoba_server.importer.formats import guess_format, text_files
+from kotoba_server.importer.formats.csv import delimited
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow, Row
 from kotoba_server.importer.model.sources import BadSource, ReadOptions, Source
 from kotoba_server.importer.reading import Reading

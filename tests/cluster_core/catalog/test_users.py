@@ -15,8 +15,8 @@ from cluster_core.catalog.credentials import ApiKey
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, KeyConfig
 from cluster_core.common.deadlines import within
-from cluster_core.common.passwords import hash_password
-from cluster_core.common.principals import PRIVILEGES
+from cluster_core.common.security.passwords import hash_password
+from cluster_core.common.security.principals import PRIVILEGES
 from cluster_core.errors import (
     AlreadyExists,
     BackupDamaged,

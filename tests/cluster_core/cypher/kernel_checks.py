@@ -7,9 +7,10 @@ from random import Random
 import numpy as np
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.cypher import comparison, operators, regex_match
+from cluster_core.cypher import comparison, operators
 from cluster_core.cypher.functions import FUNCTIONS, FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions import closures, kernels
 from cluster_core.cypher.runtime.vectors import Numbers
@@ -20,7 +21,7 @@ OPERATORS = closures._BINARY | {
     "unary -": operators.negate,
     "IN": comparison.is_in,
     "=~": lambda text, pattern: (
-        regex_match.matches(text, pattern, int) if type(text) is type(pattern) is str else None
+        matching.matches(text, pattern, int) if type(text) is type(pattern) is str else None
     ),
 }
 

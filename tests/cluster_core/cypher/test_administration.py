@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, KeyConfig, LimitConfig
-from cluster_core.common.redaction import redacted
+from cluster_core.common.security.redaction import redacted
 from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.parser import parse

@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.regex_search import searcher_of
+from cluster_core.cypher.regex.search import searcher_of
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import TOWN, value_of
 from tests.cluster_core.single_node import single_node

@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
-from cluster_core.cypher import operators, regex_match
+from cluster_core.cypher import operators
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, FunctionContext, Signature
+from cluster_core.cypher.regex import matching
 from cluster_core.cypher.sizes import DEPTH_MAX, bounded
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.errors import TooLarge
@@ -186,10 +187,10 @@ def test_no_value_grows_without_bound(grow: Callable[[Datum], Datum]) -> None:
 
 def test_no_regular_expression_backtracks() -> None:
     work: list[int] = []
-    assert not regex_match.matches("a" * 10_000, "(a+)+b", work.append)
-    assert regex_match.matches("ÄRGER", "(?iu)är.*", work.append)
+    assert not matching.matches("a" * 10_000, "(a+)+b", work.append)
+    assert matching.matches("ÄRGER", "(?iu)är.*", work.append)
     assert work[0] > work[1]
     with pytest.raises(CypherError, match="look-around and atomic groups are not"):
-        regex_match.matches("a", "(?=a)a", work.append)
+        matching.matches("a", "(?=a)a", work.append)
     with pytest.raises(TooLarge):
-        regex_match.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)
+        matching.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)

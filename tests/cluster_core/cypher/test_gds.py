@@ -13,7 +13,7 @@ import pytest_asyncio
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo.table import BY_NODE

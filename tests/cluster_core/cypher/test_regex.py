@@ -2,8 +2,8 @@
 
 import pytest
 
-from cluster_core.cypher import regex_match
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.regex import matching as regex_match
 
 
 def matches(text, pattern):

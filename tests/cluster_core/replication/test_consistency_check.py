@@ -17,8 +17,8 @@ from cluster_core.common.ports import DATA
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.raft import Configuration
 from cluster_core.replication.consistency_check import ConsistencyChecker
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.mode import Mode
-from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.watches import Watch
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine

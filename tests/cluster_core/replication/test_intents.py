@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.graph.evaluation.parts import LockKind
-from cluster_core.replication.intents import (
+from cluster_core.replication.locking.intents import (
     WIDE_HOLDERS_MAX,
     WIDE_LOCKS_MIN,
     Intent,

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.graph.evaluation.parts import LockKind
-from cluster_core.replication.intents import WIDE_HOLDERS_MAX, WIDE_LOCKS_MIN
-from cluster_core.replication.locks import LockTable
+from cluster_core.replication.locking.intents import WIDE_HOLDERS_MAX, WIDE_LOCKS_MIN
+from cluster_core.replication.locking.locks import LockTable
 
 SHARED, WRITE, EXCLUSIVE = LockKind
 

@@ -3,7 +3,7 @@
 from collections import defaultdict
 
 from cluster_core.common.ports import Hello, Peer
-from cluster_core.replication.relay import Relay
+from cluster_core.replication.messaging.relay import Relay
 
 
 class Server:

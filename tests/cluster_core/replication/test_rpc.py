@@ -17,8 +17,8 @@ from cluster_core.common.tracing import REQUEST_ID
 from cluster_core.common.types import NodeId
 from cluster_core.errors import InternalError, NoLeader, NotFound, OutcomeUnknown
 from cluster_core.raft.messages import Append, Entry, Heartbeat, Message
-from cluster_core.replication.methods import EMPTY, RAW, TEXT, Codec, Method
-from cluster_core.replication.rpc import ERROR, RAFT, RAFT_FRAME_BYTES, REPLY, PeerRpc
+from cluster_core.replication.messaging.methods import EMPTY, RAW, TEXT, Codec, Method
+from cluster_core.replication.messaging.rpc import ERROR, RAFT, RAFT_FRAME_BYTES, REPLY, PeerRpc
 
 
 class StoppedClock:

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from cluster_core.replication import writer_queue
-from cluster_core.replication.writer_queue import WriterQueue
+from cluster_core.replication.locking import writer_queue
+from cluster_core.replication.locking.writer_queue import WriterQueue
 
 
 @pytest.fixture(autouse=True)

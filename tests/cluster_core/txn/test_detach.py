@@ -25,7 +25,7 @@ from cluster_core.graph.requests.operations import (
 from cluster_core.raft.messages import CONFIGURATION
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.evaluation import Draft
-from cluster_core.replication.intents import IntentIndex
+from cluster_core.replication.locking.intents import IntentIndex
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.plan import Count, FindNodes, Get, Traverse
 from cluster_core.scan.results import CountRow

@@ -17,8 +17,8 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import Digest, EntityId, id_of, partition_of
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode
+from cluster_core.replication.locking.segments import SegmentIndex, is_complete
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.segments import SegmentIndex, is_complete
 from cluster_core.storage import MemoryDisk, MemoryEngine, keys, mvcc
 from cluster_core.txn import edge_repair
 from cluster_core.txn.resolution import Decided, IntentResolver

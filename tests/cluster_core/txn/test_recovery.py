@@ -12,7 +12,7 @@ from cluster_core.common.config import ClusterConfig, ReplicationConfig
 from cluster_core.common.types import Digest, GroupId, NodeId, partition_of
 from cluster_core.errors import NoLeader, NotFound
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode, DeleteNode
-from cluster_core.replication.intents import Intent, decode_stored_intent, encode_intent
+from cluster_core.replication.locking.intents import Intent, decode_stored_intent, encode_intent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys

@@ -40,7 +40,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.errors import Conflict
 from cluster_core.raft.messages import Message
-from cluster_core.replication import rpc
+from cluster_core.replication.messaging import rpc
 from tests.simulation.harness.network import NetworkFaults, SimTransport
 from tests.simulation.harness.world import World, play
 

@@ -32,7 +32,7 @@ from cluster_core.errors import (
     Unreachable,
     error_from_fields,
 )
-from cluster_core.replication.rpc import RAFT, RELAY
+from cluster_core.replication.messaging.rpc import RAFT, RELAY
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 
 __all__ = ["NetworkFaults", "SimNetwork", "SimTransport"]

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.common.ports import Hello, Peer
 from cluster_core.errors import Refused, Unreachable
-from cluster_core.replication.rpc import RAFT, REQUEST
+from cluster_core.replication.messaging.rpc import RAFT, REQUEST
 from cluster_core.topology.membership.handshake import SPOKEN, judge
 from tests.simulation.harness.loop import Process, SimLoop
 from tests.simulation.harness.network import NetworkFaults, SimNetwork, SimTransport

@@ -12,7 +12,7 @@ from cluster_core.graph.evaluation import footprint
 from cluster_core.graph.evaluation.footprint import ANY_LABEL, Footprint, ReadScope
 from cluster_core.graph.evaluation.parts import changed_labels
 from cluster_core.graph.model.records import VERTEX
-from cluster_core.replication.intents import IntentIndex
+from cluster_core.replication.locking.intents import IntentIndex
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules.column_cache import Schedule
 from tests.simulation.schedules.footprints import read_beside, search_beside_segments

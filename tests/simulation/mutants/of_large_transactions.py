@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.types import ID_BYTES
 from cluster_core.errors import OutcomeUnknown
-from cluster_core.replication.segments import is_segment
+from cluster_core.replication.locking.segments import is_segment
 from cluster_core.txn import read_validation, segmented_prepare
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.participant import Participant

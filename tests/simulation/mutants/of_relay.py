@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.replication import relay
-from cluster_core.replication.relay import Relay
+from cluster_core.replication.messaging import relay
+from cluster_core.replication.messaging.relay import Relay
 from cluster_core.replication.router import Router
 from cluster_core.replication.snapshots.channels import Channels
 from cluster_core.server.housekeeping import Housekeeping

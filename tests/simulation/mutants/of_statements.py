@@ -28,7 +28,7 @@ from cluster_core.errors import Outdated
 from cluster_core.graph.evaluation.read_set import ReadSet
 from cluster_core.replication import evaluation
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.intents import encode_intent
+from cluster_core.replication.locking.intents import encode_intent
 from cluster_core.txn import atomic, executor, participant, read_validation
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, World

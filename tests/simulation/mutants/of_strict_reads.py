@@ -20,7 +20,7 @@ from cluster_core.raft import Ready
 from cluster_core.replication.ack_barrier import AckBarrier, Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.intents import IntentIndex
+from cluster_core.replication.locking.intents import IntentIndex
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.replica_tables import Here
 from tests.simulation.harness.point_reads import PointReader

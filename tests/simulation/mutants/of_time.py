@@ -23,8 +23,8 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.heartbeats import CoalescedHeartbeats
 from cluster_core.replication.led_groups import Indexes
+from cluster_core.replication.messaging.rpc import RAFT, PeerRpc
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import RAFT, PeerRpc
 from cluster_core.scan import local, scatter_gather
 from cluster_core.scan.host import QueryHost, ReadPoint
 from cluster_core.scan.task_context import TaskContext

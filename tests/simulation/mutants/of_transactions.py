@@ -16,8 +16,8 @@ from cluster_core.graph.evaluation import evaluate as evaluation
 from cluster_core.graph.evaluation.evaluate_transaction import locks_of_parts
 from cluster_core.graph.evaluation.parts import ChangeVertex, Lock, LockKind, Part, locks_of
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.intents import IntentIndex
-from cluster_core.replication.locks import LockTable
+from cluster_core.replication.locking.intents import IntentIndex
+from cluster_core.replication.locking.locks import LockTable
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.host import ReadPoint
 from cluster_core.storage import keys

@@ -13,8 +13,9 @@ from cluster_core.common.types import group_of
 from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.graph.evaluation.parts import Outcome
 from cluster_core.raft.messages import Entry
-from cluster_core.replication import replica, rpc
+from cluster_core.replication import replica
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.messaging import rpc
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.txn import idempotency

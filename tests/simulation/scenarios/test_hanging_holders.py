@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.coordinator.derived.search import sharded
 from cluster_core.coordinator.statements.execution import fragment_server, store
-from cluster_core.replication.rpc import REPLY, REQUEST
+from cluster_core.replication.messaging.rpc import REPLY, REQUEST
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.forced_sharding import forced_sharding
 from tests.simulation.harness.loop import Process

@@ -13,7 +13,7 @@ from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.raft.messages import Commit, Message
 from cluster_core.replication import heartbeats as beats
 from cluster_core.replication.commit_notices import AWAITED_S
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.server.health import replication_lag_ms
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.quiescence import (

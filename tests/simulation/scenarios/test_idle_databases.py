@@ -13,8 +13,8 @@ from cluster_core.coordinator.changefeed import feed
 from cluster_core.graph.model.events import Change
 from cluster_core.replication import heartbeats, subscriptions
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import PeerRpc
 from cluster_core.txn import sweep
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.quiescence import until_asleep

@@ -11,7 +11,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, CutOff, NoLeader, OutcomeUnknown
-from cluster_core.replication.methods import EMPTY, Method
+from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
 from tests.simulation.harness.world import World, play

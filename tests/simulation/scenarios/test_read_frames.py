@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.common.types import NodeId
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.rpc import PeerRpc
 from cluster_core.scan.plan import Count
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import (

@@ -18,7 +18,7 @@ from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.cypher.values import Element
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.events import Change
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.rpc import PeerRpc
 from kotoba_server.bolt.framing import Chunks, Version
 from kotoba_server.bolt.handler import BoltHandler
 from kotoba_server.bolt.packstream import Structure

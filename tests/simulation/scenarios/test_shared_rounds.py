@@ -12,7 +12,7 @@ import pytest
 from cluster_core.common.types import NodeId
 from cluster_core.common.versions import DELEGATED_SNAPSHOTS
 from cluster_core.coordinator.read.snapshot_delegation import CONTENDED_S, GRANT_TIMEOUT_S
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.rpc import PeerRpc
 from tests.simulation.harness.network import NetworkFaults
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.shared_rounds import (

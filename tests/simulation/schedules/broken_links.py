@@ -17,7 +17,7 @@ from cluster_core.common.types import NodeId
 from cluster_core.errors import OutcomeUnknown, RetryError
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeNode
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge
-from cluster_core.replication.relay import STABLE_S
+from cluster_core.replication.messaging.relay import STABLE_S
 from tests.simulation.checks.invariants.availability import (
     GRACE_S,
     refuse_requests,

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from cluster_core.errors import AlreadyExists, Conflict, RetryError
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.replication.writer_queue import LEASE_S
+from cluster_core.replication.locking.writer_queue import LEASE_S
 from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History

@@ -19,8 +19,8 @@ import pytest
 from cluster_core.catalog.credentials import Accounts, User
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import first_of_ms
-from cluster_core.common.passwords import hash_password
 from cluster_core.common.ports import GATHERED
+from cluster_core.common.security.passwords import hash_password
 from cluster_core.common.types import META_GROUP, Digest, Timestamp, group_of
 from cluster_core.errors import (
     HistoryLost,

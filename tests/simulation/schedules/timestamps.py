@@ -27,7 +27,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.model.entities import Vertex
 from cluster_core.raft.messages import SnapshotOffer
-from cluster_core.replication.rpc import REQUEST
+from cluster_core.replication.messaging.rpc import REQUEST
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.replication.snapshots.messages import Begin, Header
 from cluster_core.scan.plan import Count, FindNodes

@@ -14,8 +14,8 @@ from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.activity import DATABASE
-from cluster_core.common.principals import Principal, Privilege
-from cluster_core.common.redaction import redacted
+from cluster_core.common.security.principals import Principal, Privilege
+from cluster_core.common.security.redaction import redacted
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.audit import Auditor
 from kotoba_server.gateway.access.authentication import (

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from starlette.types import Message, Scope, Send
 
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from cluster_core.errors import KotobaError, LoginThrottled, OutcomeUnknown
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access.authentication import VISITOR, PasswordUnchecked, identity_of

@@ -18,7 +18,7 @@ from typing import Any, Final
 from starlette.types import Scope
 
 from cluster_core.common.activity import ClientInfo
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from cluster_core.common.types import Digest
 from kotoba_server.gateway.access.roles import Need
 from kotoba_server.gateway.ports import Database

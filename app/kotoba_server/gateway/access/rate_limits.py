@@ -9,7 +9,7 @@ from time import monotonic
 from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.principals import Principal
+from cluster_core.common.security.principals import Principal
 from kotoba_server.gateway.problems import RateLimited
 
 __all__ = ["KeyUsage", "RateLimits"]

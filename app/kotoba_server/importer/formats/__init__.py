@@ -33,18 +33,21 @@ class Format(NamedTuple):
 
 
 FORMATS: Final[dict[str, Format]] = {
-    "csv": Format("delimited", (".csv", ".tsv")),
-    "apoc": Format("apoc", (), signatures.is_apoc),
-    "browser": Format("browser", (), signatures.is_browser),
-    "ndjson": Format("ndjson", (".ndjson", ".jsonl"), signatures.is_json_lines),
-    "json": Format("json_arrays", (".json",), signatures.is_json, has_parts=True),
+    "csv": Format("csv.delimited", (".csv", ".tsv")),
+    "apoc": Format("json.apoc", (), signatures.is_apoc),
+    "browser": Format("json.browser", (), signatures.is_browser),
+    "ndjson": Format("json.ndjson", (".ndjson", ".jsonl"), signatures.is_json_lines),
+    "json": Format("json.json_arrays", (".json",), signatures.is_json, has_parts=True),
     "graphml": Format("graphml", (".graphml",), signatures.is_graphml),
     "spreadsheet": Format(
-        "spreadsheet", (".xlsx", ".xlsm", ".xls", ".ods"), signatures.is_workbook, has_parts=True
+        "sheets.spreadsheet",
+        (".xlsx", ".xlsm", ".xls", ".ods"),
+        signatures.is_workbook,
+        has_parts=True,
     ),
-    "parquet": Format("parquet", (".parquet", ".pq"), re.compile(rb"PAR1[\x00-\x1f]").match),
+    "parquet": Format("arrow.parquet", (".parquet", ".pq"), re.compile(rb"PAR1[\x00-\x1f]").match),
     "arrow": Format(
-        "arrow_ipc", (".arrow", ".arrows", ".feather"), re.compile(rb"ARROW1\0\0|\xff{4}").match
+        "arrow.ipc", (".arrow", ".arrows", ".feather"), re.compile(rb"ARROW1\0\0|\xff{4}").match
     ),
     "edgelist": Format("edge_list"),
     "mtx": Format("matrix_market", (), signatures.is_matrix_market),
@@ -52,7 +55,7 @@ FORMATS: Final[dict[str, Format]] = {
 
 
 def module_of(source: Source) -> ModuleType:
-    module = "parquet_folders" if source.files else FORMATS[source.format].module
+    module = "arrow.parquet_folders" if source.files else FORMATS[source.format].module
     return import_module(f"{__name__}.{module}")
 
 

@@ -11,7 +11,7 @@ import msgspec
 
 from cluster_core.common.deadlines import Milliseconds
 from cluster_core.common.types import Partition
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.scan.host import ReadPoint
 from cluster_core.storage.keys import TIMESTAMP_MAX
 

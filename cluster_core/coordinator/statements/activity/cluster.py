@@ -28,8 +28,8 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
 from cluster_core.errors import KotobaError
-from cluster_core.replication.methods import Method
-from cluster_core.replication.rpc import PeerRpc
+from cluster_core.replication.messaging.methods import Method
+from cluster_core.replication.messaging.rpc import PeerRpc
 
 __all__ = ["ClusterActivity"]
 

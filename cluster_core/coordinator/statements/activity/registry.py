@@ -30,8 +30,8 @@ from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.memory import preempted
 from cluster_core.common.named_graphs import Addition
 from cluster_core.common.ports import Clock
-from cluster_core.common.principals import Privilege
-from cluster_core.common.redaction import REDACTED, password_offset, redacted
+from cluster_core.common.security.principals import Privilege
+from cluster_core.common.security.redaction import REDACTED, password_offset, redacted
 from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.cypher.requirements import Requirements

@@ -19,7 +19,7 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.reads.read_tracker import TrackedReads
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.fragments import Answered, FragmentAnswer, FragmentRequest
-from cluster_core.replication.methods import Method
+from cluster_core.replication.messaging.methods import Method
 from cluster_core.scan.host import ReadPoint
 from cluster_core.storage import keys
 

@@ -1,9 +1,9 @@
 """Write locks: a small transaction queues behind the other writers of the entities that it changes.
 
 Which entities a statement changes is known only once it has run. So it runs, takes their advisory
-locks (``replication/writer_queue.py``), and runs again on a new snapshot if one of them has been
-written since. The client sees only the last run, which no other queued writer can outdate while the
-leases last.
+locks (``replication/locking/writer_queue.py``), and runs again on a new snapshot if one of them has
+been written since. The client sees only the last run, which no other queued writer can outdate
+while the leases last.
 
 The first statement of a transaction always locks, and so does an auto-commit statement that has
 searched or conflicted. Others lock only hot entities. Locks are taken in key order.
@@ -27,7 +27,7 @@ from cluster_core.coordinator.statements.writes.write_buffer import differences
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import Conflict
 from cluster_core.graph.evaluation.read_set import ReadSet
-from cluster_core.replication.writer_queue import LEASE_S
+from cluster_core.replication.locking.writer_queue import LEASE_S
 from cluster_core.storage import keys
 from cluster_core.txn.advisory_locks import EntityKey
 

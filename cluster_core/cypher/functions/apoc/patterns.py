@@ -10,8 +10,8 @@ from typing import Final
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.functions.apoc.declaration import apoc
 from cluster_core.cypher.functions.signatures import Meter
-from cluster_core.cypher.regex_match import REFUSAL_WORK
-from cluster_core.cypher.regex_search import Found, Searcher, searcher_of
+from cluster_core.cypher.regex.matching import REFUSAL_WORK
+from cluster_core.cypher.regex.search import Found, Searcher, searcher_of
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room
 
 __all__ = ["TABLE"]

@@ -6,12 +6,12 @@ from collections.abc import Hashable, Iterable
 from contextlib import aclosing
 from typing import Final
 
-from cluster_core.cypher import regex_match
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import elements_of, flag_option, option, storable
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
+from cluster_core.cypher.regex import matching
 from cluster_core.cypher.sizes import bounded
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 from cluster_core.graph.model.values import Value
@@ -51,8 +51,8 @@ class _PropertyRules:
         if name not in self._by_name:
             self._by_name[name] = self._default
             for pattern, mode in self._by_pattern.items():
-                work = [regex_match.compiling_work(pattern)]
-                is_match = regex_match.matches(name, pattern, work.append)
+                work = [matching.compiling_work(pattern)]
+                is_match = matching.matches(name, pattern, work.append)
                 await self._call.spend(sum(work))
                 if is_match:
                     self._by_name[name] = mode

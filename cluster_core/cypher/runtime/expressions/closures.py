@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeAlias
 
-from cluster_core.cypher import comparison, normal_forms, operators, regex_match
+from cluster_core.cypher import comparison, normal_forms, operators
 from cluster_core.cypher.binder.bound_tree import IdComparison
 from cluster_core.cypher.dynamic_labels import label_names
 from cluster_core.cypher.errors import CypherError, type_error
@@ -13,6 +13,7 @@ from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.ids import refuse_numbers
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Labels
+from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 from cluster_core.graph.model.temporal import Duration
@@ -236,9 +237,9 @@ def _matching(left: Closure, right: Closure, start: int) -> Closure:
             return None
         try:
             if run.patterns.get(matches) != pattern:
-                run.charge(regex_match.compiling_work(pattern))
+                run.charge(matching.compiling_work(pattern))
                 run.patterns[matches] = pattern
-            return regex_match.matches(text, pattern, run.charge)
+            return matching.matches(text, pattern, run.charge)
         except CypherError as error:
             raise error.at(start) from None
 

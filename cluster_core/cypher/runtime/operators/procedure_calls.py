@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Final
 
 from cluster_core.columns.shard import Traffic
-from cluster_core.common.principals import UNRESTRICTED
+from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure

@@ -9,7 +9,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from kotoba_server.importer.formats import node_link
+from kotoba_server.importer.formats.json import node_link
 from tests.app.importer.formats.reading import graph, properties, refusal
 
 

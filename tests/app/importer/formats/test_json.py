@@ -9,7 +9,7 @@ import math
 import networkx as nx
 import pytest
 
-from kotoba_server.importer.formats import json_stream
+from kotoba_server.importer.formats.json import json_stream
 from tests.app.importer.formats.reading import graph, properties, read, refusal, tagged
 
 PEOPLE = [{"name": 'Zoë "NaN" ]}', "score": 1.5e300}, {"name": "Ben", "tags": ["a"], "ok": True}]

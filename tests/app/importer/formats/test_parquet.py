@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from kotoba_server.importer.formats import arrow_tables
+from kotoba_server.importer.formats.arrow import tables as arrow_tables
 from tests.app.importer.formats.reading import graph, properties, read, refusal, tagged
 
 NOON = 1_709_294_400

@@ -7,7 +7,7 @@ import zipfile
 
 import pytest
 
-from kotoba_server.importer.formats import sheet_scan
+from kotoba_server.importer.formats.sheets import scan as sheet_scan
 from kotoba_server.importer.options import ImportOptions
 from kotoba_server.importer.planning.inputs import sources_of
 from tests.app.importer.formats.reading import graph, properties, read, refusal, tagged

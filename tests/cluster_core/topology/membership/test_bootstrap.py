@@ -11,8 +11,8 @@ from msgspec import ValidationError, structs
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, KeyConfig, MembershipConfig
-from cluster_core.common.passwords import FirstUser, hash_password
 from cluster_core.common.ports import Protocols
+from cluster_core.common.security.passwords import FirstUser, hash_password
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
 from cluster_core.graph.evaluation.parts import Change, decode_change
 from cluster_core.replication.closed_timestamps import Point
-from cluster_core.replication.intents import Intent, decode_intent
+from cluster_core.replication.locking.intents import Intent, decode_intent
 from cluster_core.replication.mode import decode_mode, mode_key
 from cluster_core.storage import keys
 from tests.simulation.checks.invariants.view import Life, ReplicaView, command_of

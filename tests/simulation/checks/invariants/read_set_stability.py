@@ -13,7 +13,7 @@ from typing import Any
 
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.graph.evaluation.read_set import ReadSet, ReadSetMatcher
-from cluster_core.replication.intents import decode_intent
+from cluster_core.replication.locking.intents import decode_intent
 from cluster_core.storage import keys, mvcc
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit

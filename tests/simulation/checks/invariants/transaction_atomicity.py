@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from cluster_core.common.types import EntityId, GroupId
 from cluster_core.graph.model.records import EDGE, VERTEX, record_kind
-from cluster_core.replication.segments import outcome_key
+from cluster_core.replication.locking.segments import outcome_key
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.invariants.view import ReplicaView
 

@@ -20,10 +20,10 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
-from cluster_core.cypher import regex_match
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.strings import FEW_MAX
+from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import BATCH, BatchTooLong
 from cluster_core.cypher.runtime.expressions.kernels.limits import values_max
 from cluster_core.cypher.runtime.expressions.kernels.operands import Table
@@ -55,7 +55,7 @@ _ITEMS_MAX: Final = 1_000
 """The longest list for ``IN``, which Arrow hashes again for each slice."""
 _SCANNED_BYTES_MAX: Final = 16
 """The longest substring that is sought byte by byte, which is three times as fast as Arrow."""
-_STEPS_MAX: Final = regex_match.STEPS_MAX // 8
+_STEPS_MAX: Final = matching.STEPS_MAX // 8
 """Bytes of a slice times instructions of the pattern."""
 _MATCHED_BYTES_MIN: Final = 8 << 10
 """Arrow compiles the pattern for each slice, which does not pay for shorter ones."""
@@ -133,9 +133,9 @@ def _scanned(sought: bytes, texts: TextBuffer) -> Vector:
 
 
 async def _match(call: TextCall, vector: Vector, pattern: Vector) -> Vector:
-    if (anchored := regex_match.anchored(text := _constant(pattern))) is None:
+    if (anchored := matching.anchored(text := _constant(pattern))) is None:
         raise Declined
-    await call.run.spend(regex_match.compiling_work(text))
+    await call.run.spend(matching.compiling_work(text))
     translation, instructions = anchored
     if (slice_bytes := min(_STEPS_MAX // instructions, SLICE_BYTES)) < _MATCHED_BYTES_MIN:
         raise Declined

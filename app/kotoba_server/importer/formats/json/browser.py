@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from cluster_core.files.unpacking import Stream, unpacked
-from kotoba_server.importer.formats import apoc, json_arrays
 from kotoba_server.importer.formats.graph_rows import GraphRows
-from kotoba_server.importer.formats.json_stream import JsonStream
+from kotoba_server.importer.formats.json import apoc, json_arrays
+from kotoba_server.importer.formats.json.json_stream import JsonStream
 from kotoba_server.importer.model.content import Batch, Document, Graph
 from kotoba_server.importer.model.rows import BadRow
 from kotoba_server.importer.model.sources import Source

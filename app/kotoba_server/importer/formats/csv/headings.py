@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from kotoba_server.importer.formats.csv_records import Record
+from kotoba_server.importer.formats.csv.records import Record
 from kotoba_server.importer.model.notations import NULL_MARKERS
 
 __all__ = [

@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import ANY_RATIO_BYTES, RATIO_MAX, READ_ERRORS
-from kotoba_server.importer.formats.sheet_dates import Correction, DateStyles
+from kotoba_server.importer.formats.sheets.dates import Correction, DateStyles
 from kotoba_server.importer.formats.xml_stream import local_name, new_parser, parsed_pieces
 
 __all__ = ["Scan", "column_letters", "scan"]

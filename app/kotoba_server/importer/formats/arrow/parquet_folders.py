@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
-from kotoba_server.importer.formats import parquet
+from kotoba_server.importer.formats.arrow import parquet
 from kotoba_server.importer.formats.typed_cells import for_column
 from kotoba_server.importer.model.content import Batch, Cells, Table
 from kotoba_server.importer.model.headers import column_of, position_key

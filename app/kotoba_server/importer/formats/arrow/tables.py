@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 import pyarrow as pa
 
 from cluster_core.files.errors import Unreadable
-from kotoba_server.importer.formats.arrow_values import Converter, converter, expanded_bytes
+from kotoba_server.importer.formats.arrow.values import Converter, converter, expanded_bytes
 from kotoba_server.importer.formats.typed_cells import for_column, with_failures
 from kotoba_server.importer.model.columns import PANDAS_INDEX, BadValue, Column
 from kotoba_server.importer.model.content import Batch, Cells, Table

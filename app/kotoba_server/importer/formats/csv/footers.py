@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.files.errors import Unreadable
-from kotoba_server.importer.formats.csv_headings import filled
-from kotoba_server.importer.formats.csv_layout import Layout
+from kotoba_server.importer.formats.csv.headings import filled
+from kotoba_server.importer.formats.csv.layout import Layout
 from kotoba_server.importer.formats.text_files import TextFile
 from kotoba_server.importer.model.content import Cells
 from kotoba_server.importer.model.notations import number_readings

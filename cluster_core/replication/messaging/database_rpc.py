@@ -12,7 +12,7 @@ from typing import Final
 
 from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown
-from cluster_core.replication.rpc import InlineHandler, PeerRpc, RequestHandler, Rpc
+from cluster_core.replication.messaging.rpc import InlineHandler, PeerRpc, RequestHandler, Rpc
 
 __all__ = ["DatabaseRpc", "database_of"]
 

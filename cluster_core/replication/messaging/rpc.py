@@ -41,7 +41,7 @@ from cluster_core.errors import (
     error_from_fields,
 )
 from cluster_core.raft.messages import Message
-from cluster_core.replication.methods import Method, RequestT, ResponseT
+from cluster_core.replication.messaging.methods import Method, RequestT, ResponseT
 
 __all__ = ["InlineHandler", "PeerRpc", "RequestHandler", "Rpc", "decoded", "read_answer"]
 

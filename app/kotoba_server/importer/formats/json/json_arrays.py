@@ -13,8 +13,8 @@ from typing import Final
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream, unpacked
-from kotoba_server.importer.formats.json_stream import JsonStream
-from kotoba_server.importer.formats.node_link import find_id_key, node_link_batches
+from kotoba_server.importer.formats.json.json_stream import JsonStream
+from kotoba_server.importer.formats.json.node_link import find_id_key, node_link_batches
 from kotoba_server.importer.formats.signatures import head_of, is_cytoscape_list
 from kotoba_server.importer.model.content import Document, Documents, Graph
 from kotoba_server.importer.model.headers import declared_ids

@@ -8,13 +8,13 @@ from typing import Any, Final
 import pyarrow.parquet as pq
 
 from cluster_core.files.unpacking import Stream
-from kotoba_server.importer.formats.arrow_tables import (
+from kotoba_server.importer.formats.arrow.tables import (
     BATCH_ROWS,
     require_plausible,
     table_of,
     translated_errors,
 )
-from kotoba_server.importer.formats.arrow_values import expanded_bytes
+from kotoba_server.importer.formats.arrow.values import expanded_bytes
 from kotoba_server.importer.formats.typed_cells import require_no_gzip
 from kotoba_server.importer.model.content import Table
 from kotoba_server.importer.model.sources import Source

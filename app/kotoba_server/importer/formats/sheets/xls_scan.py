@@ -10,8 +10,8 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from kotoba_server.importer.formats.sheet_dates import DateStyles
-from kotoba_server.importer.formats.sheet_scan import Scan
+from kotoba_server.importer.formats.sheets.dates import DateStyles
+from kotoba_server.importer.formats.sheets.scan import Scan
 
 __all__ = ["scan_xls"]
 

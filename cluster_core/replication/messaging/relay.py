@@ -43,7 +43,7 @@ from cluster_core.common.ports import Hello, Peer, Transport
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
-from cluster_core.replication.rpc import RELAY
+from cluster_core.replication.messaging.rpc import RELAY
 
 __all__ = ["STABLE_S", "Relay"]
 

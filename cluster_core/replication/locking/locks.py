@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from cluster_core.common.types import EntityId
 from cluster_core.graph.evaluation.parts import LockKind
-from cluster_core.replication.intents import is_wide
-from cluster_core.replication.segments import transaction_of
+from cluster_core.replication.locking.intents import is_wide
+from cluster_core.replication.locking.segments import transaction_of
 from cluster_core.replication.waiters import Waiters, ignore_outcome
 
 __all__ = ["LockTable", "Priority"]

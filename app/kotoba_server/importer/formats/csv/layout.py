@@ -14,14 +14,14 @@ from itertools import islice, takewhile
 from typing import Final
 
 from cluster_core.files.errors import Unreadable
-from kotoba_server.importer.formats.csv_headings import (
+from kotoba_server.importer.formats.csv.headings import (
     filled,
     has_known_name,
     is_units_row,
     looks_like_data,
     title_count,
 )
-from kotoba_server.importer.formats.csv_records import (
+from kotoba_server.importer.formats.csv.records import (
     JOINS_ROWS,
     Dialect,
     Record,

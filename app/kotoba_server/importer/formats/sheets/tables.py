@@ -16,9 +16,9 @@ from typing import Any, Final, NamedTuple
 from cluster_core.files.errors import Unreadable
 from cluster_core.graph.model.temporal import Duration, from_text
 from cluster_core.graph.model.values import value_to_json
-from kotoba_server.importer.formats.csv_footers import TOTAL_LABELS
-from kotoba_server.importer.formats.csv_headings import NO_UNIT
-from kotoba_server.importer.formats.sheet_scan import column_letters
+from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS
+from kotoba_server.importer.formats.csv.headings import NO_UNIT
+from kotoba_server.importer.formats.sheets.scan import column_letters
 from kotoba_server.importer.formats.typed_cells import for_column, with_failures
 from kotoba_server.importer.model.columns import BadValue, Column
 from kotoba_server.importer.model.content import Batch, Cells, Table

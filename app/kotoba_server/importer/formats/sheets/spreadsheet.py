@@ -18,11 +18,11 @@ from python_calamine import (
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
-from kotoba_server.importer.formats.sheet_dates import Correction
-from kotoba_server.importer.formats.sheet_scan import Scan, scan
-from kotoba_server.importer.formats.sheet_tables import SheetRow, table_of
+from kotoba_server.importer.formats.sheets.dates import Correction
+from kotoba_server.importer.formats.sheets.scan import Scan, scan
+from kotoba_server.importer.formats.sheets.tables import SheetRow, table_of
+from kotoba_server.importer.formats.sheets.xls_scan import scan_xls
 from kotoba_server.importer.formats.typed_cells import require_no_gzip
-from kotoba_server.importer.formats.xls_scan import scan_xls
 from kotoba_server.importer.model.columns import BadValue
 from kotoba_server.importer.model.content import Table
 from kotoba_server.importer.model.sources import Source

@@ -1,4 +1,4 @@
-"""Regular expression search with groups, in bounded time. ``regex_match.py`` has the method.
+"""Regular expression search with groups, in bounded time. ``matching.py`` has the method.
 
 Each search may read to the end of the text before it settles on an early match, so all searches
 together can take quadratic time. That worst case is counted, unless the pattern cannot look far
@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from cluster_core.cypher.regex.matching import STEPS_MAX, compiled, require_short
 from cluster_core.cypher.regex.translation import translate
-from cluster_core.cypher.regex_match import STEPS_MAX, compiled, require_short
 from cluster_core.errors import TooLarge
 
 __all__ = ["Found", "Searcher", "searcher_of"]

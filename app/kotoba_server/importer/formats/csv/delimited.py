@@ -12,11 +12,11 @@ from typing import Final, NamedTuple
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
-from kotoba_server.importer.formats import apoc_csv
-from kotoba_server.importer.formats.csv_footers import TOTAL_LABELS, is_subtotal, last_row_line
-from kotoba_server.importer.formats.csv_headings import filled
-from kotoba_server.importer.formats.csv_layout import Layout, layout_of
-from kotoba_server.importer.formats.csv_records import Record, RecordReader, rejoined
+from kotoba_server.importer.formats.csv import apoc_csv
+from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS, is_subtotal, last_row_line
+from kotoba_server.importer.formats.csv.headings import filled
+from kotoba_server.importer.formats.csv.layout import Layout, layout_of
+from kotoba_server.importer.formats.csv.records import Record, RecordReader, rejoined
 from kotoba_server.importer.formats.text_files import TextFile, TextLines, is_decoded, text_file
 from kotoba_server.importer.model.content import Batch, Cells, Table
 from kotoba_server.importer.model.rows import BadRow

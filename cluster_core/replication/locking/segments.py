@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from cluster_core.common.types import GroupId
-from cluster_core.replication.intents import Intent
+from cluster_core.replication.locking.intents import Intent
 from cluster_core.storage import keys
 
 __all__ = [

@@ -9,9 +9,9 @@ from typing import Any, Final
 from cluster_core.files.unpacking import Stream, unpacked
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.values import value_to_json
-from kotoba_server.importer.formats import json_arrays, ndjson
 from kotoba_server.importer.formats.graph_rows import GraphRows
-from kotoba_server.importer.formats.json_stream import JsonStream
+from kotoba_server.importer.formats.json import json_arrays, ndjson
+from kotoba_server.importer.formats.json.json_stream import JsonStream
 from kotoba_server.importer.formats.signatures import head_of, is_json_lines, text_of
 from kotoba_server.importer.model.content import Batch, Document, Graph
 from kotoba_server.importer.model.rows import BadRow, Row

@@ -1,0 +1,1 @@
+"""Formats that are read as Arrow record batches: Parquet and Arrow IPC."""

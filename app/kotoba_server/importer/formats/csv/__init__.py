@@ -1,0 +1,1 @@
+"""CSV and other delimited text: layout detection, records, headings and footers."""

@@ -1,0 +1,1 @@
+"""JSON formats: documents, NDJSON, node-link graphs and the exports of Neo4j."""

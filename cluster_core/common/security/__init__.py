@@ -1,0 +1,1 @@
+"""Principals and their privileges, and the hashing and redaction of passwords."""

@@ -1,0 +1,1 @@
+"""Commands on the schema, on users and databases, and on running transactions."""

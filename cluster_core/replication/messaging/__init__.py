@@ -1,0 +1,1 @@
+"""Messages between servers: frames, RPC methods, and relaying around a broken link."""
