@@ -7,6 +7,7 @@ tests that the same xdist worker has run before it.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
@@ -18,6 +19,9 @@ from weakref import WeakSet
 import pytest
 
 from tests.seeds import SEED
+
+_TOPIC_FOLDER = re.compile(r"(?<=^tests/)documentation/|(?<=^tests/cluster_core/cypher/)\w+/")
+"""Not part of a seed, so that a test keeps its ids when it is filed under another topic."""
 
 _generators: WeakSet[_SeededNonces] = WeakSet()
 
@@ -41,6 +45,7 @@ class _SeededNonces(Random):
 
 @contextmanager
 def _seeded(user: str) -> Iterator[None]:
+    user = _TOPIC_FOLDER.sub("", user)
     for generator in list(_generators):
         generator.reseed(user)
     numbers = count()

@@ -25,7 +25,7 @@ GATE_PROCESS_TESTS: Final = (
     "tests/app/bolt/test_programs.py",
     "tests/clients/python/test_client.py",
     "tests/dashboard/test_first_steps.py",
-    "tests/test_http_api_document.py",
+    "tests/documentation/test_http_api_document.py",
     # Faults, backups and upgrades.
     "tests/process/test_backups.py",
     "tests/process/test_mixed_releases.py",
@@ -47,7 +47,7 @@ FULL_TESTS: Final = (
     "tests/simulation/scenarios/test_backups.py::test_a_backup_survives_server_crashes",
     "tests/simulation/scenarios/test_broken_links.py::test_a_connected_majority",
     "tests/simulation/scenarios/test_cluster_simulation.py::test_a_cluster_without_faults",
-    "tests/test_documents_claims.py",
+    "tests/documentation/test_documents_claims.py",
     "tests/test_tiers.py::test_only_a_waived_prerequisite",
 )
 

@@ -12,10 +12,10 @@ import pytest
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher import engine
 from cluster_core.cypher.runtime.cached import fragments
-from tests.cluster_core.cypher.test_cached_writes import compare_writes
+from tests.cluster_core.cypher.planner.test_reachability import compare_searches
+from tests.cluster_core.cypher.runtime.test_cached_writes import compare_writes
+from tests.cluster_core.cypher.runtime.test_path_patterns_differential import compare_patterns
 from tests.cluster_core.cypher.test_differential import compare_statements, shorten_batches
-from tests.cluster_core.cypher.test_path_patterns_differential import compare_patterns
-from tests.cluster_core.cypher.test_reachability import compare_searches
 from tests.cluster_core.cypher.town import NO_CACHE
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of

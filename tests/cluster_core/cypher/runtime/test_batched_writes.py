@@ -22,7 +22,7 @@ from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.operators import expand
 from cluster_core.scan import pairs
 from cluster_core.scan.scatter_gather import ScatterGather
-from tests.cluster_core.cypher.test_shared_values import spy
+from tests.cluster_core.cypher.runtime.test_shared_values import spy
 from tests.cluster_core.cypher.town import NO_CACHE, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 

@@ -21,8 +21,8 @@ from cluster_core.cypher.runtime.operators import accumulators, sorting
 from cluster_core.cypher.runtime.vectors import Temporals, Texts, arrow
 from cluster_core.graph.model.temporal import LocalDateTime, zoned
 from cluster_core.graph.model.temporal.types import DAY_NS
-from tests.cluster_core.cypher.test_temporal_kernels import MAKERS
-from tests.cluster_core.cypher.test_text_kernels import PIECES
+from tests.cluster_core.cypher.runtime.test_temporal_kernels import MAKERS
+from tests.cluster_core.cypher.runtime.test_text_kernels import PIECES
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 

@@ -24,7 +24,7 @@ from cluster_core.cypher.runtime.vectors import (
 )
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.cypher.kernel_checks import context, integers, is_computed
-from tests.cluster_core.cypher.test_regex import CASES
+from tests.cluster_core.cypher.regex.test_regex import CASES
 
 ROWS = 40
 PIECES = [

@@ -14,7 +14,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.runtime.cached.var_length import CachedReach
 from tests.cluster_core.cypher.path_patterns import Pattern, random_edges
-from tests.cluster_core.cypher.test_path_patterns_differential import SEEDS, create
+from tests.cluster_core.cypher.runtime.test_path_patterns_differential import SEEDS, create
 from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 

@@ -8,10 +8,10 @@ from typing import Final
 
 import pytest
 
+from tests.documentation.test_tls_document import PRINTED_COMMAND
 from tests.documents import ROOT, Shell, blocks_of, typed_in
 from tests.machine import HOSTS, machine, wait_until_ready
 from tests.sessions import play, ports_for, session_of
-from tests.test_tls_document import PRINTED_COMMAND
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full]
 

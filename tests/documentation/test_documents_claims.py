@@ -58,8 +58,9 @@ _PIP: Final = "installed/test_pip.py"
 _SYSTEMD: Final = "installed/test_systemd.py"
 _CONTAINERS: Final = "installed/test_containers.py"
 _BOLT_IMPORT: Final = "app/cli/test_bolt_import.py"
-_USAGE: Final = "test_usage_documents.py"
-_CLUSTER: Final = "test_cluster_documents.py"
+_HTTP: Final = "documentation/test_http_api_document.py"
+_USAGE: Final = "documentation/test_usage_documents.py"
+_CLUSTER: Final = "documentation/test_cluster_documents.py"
 
 CLAIMS: Final = (
     Claim("README.md", _PIP, begin=("make run", ". .venv/"), count=2),
@@ -72,18 +73,18 @@ CLAIMS: Final = (
     Claim("docs/start/quickstart.md", _PIP, under="Install"),
     Claim("docs/start/quickstart.md", _PIP, under="Run the demo", count=1),
     Claim("docs/start/quickstart.md", _CLUSTER, "Survive a server failure", "console"),
-    Claim("docs/start/tutorial.md", "test_tutorial_documents.py"),
-    Claim("docs/operate/checklist.md", "test_tutorial_documents.py"),
-    Claim("docs/start/data-model.md", "test_bulk_document.py", count=1),
+    Claim("docs/start/tutorial.md", "documentation/test_tutorial_documents.py"),
+    Claim("docs/operate/checklist.md", "documentation/test_tutorial_documents.py"),
+    Claim("docs/start/data-model.md", "documentation/test_bulk_document.py", count=1),
     Claim("docs/use/csv.md", "app/cli/test_import_dry_run.py", count=1),
     Claim("docs/start/neo4j.md", _BOLT_IMPORT, begin=("kotoba import --from ",), count=1),
     Claim("docs/use/import-export.md", _BOLT_IMPORT, under="Copy a running database", count=1),
-    Claim("docs/use/import-export.md", "test_bulk_document.py", count=9),
+    Claim("docs/use/import-export.md", "documentation/test_bulk_document.py", count=9),
     Claim("docs/use/cypher.md", _USAGE, language="console"),
-    Claim("docs/use/databases.md", "test_databases_document.py", language="console"),
-    Claim("docs/use/export.md", "test_bulk_document.py", count=6),
-    Claim("docs/operate/backup.md", "test_restore_document.py", language="console"),
-    Claim("docs/operate/backup.md", "test_restore_document.py", count=4),
+    Claim("docs/use/databases.md", "documentation/test_databases_document.py", language="console"),
+    Claim("docs/use/export.md", "documentation/test_bulk_document.py", count=6),
+    Claim("docs/operate/backup.md", "documentation/test_restore_document.py", language="console"),
+    Claim("docs/operate/backup.md", "documentation/test_restore_document.py", count=4),
     Claim("docs/operate/cluster.md", _CLUSTER, language="console"),
     Claim("docs/operate/damage.md", "process/test_damaged_files.py", count=1),
     Claim("docs/operate/deployment.md", "test_production.py", under="Use more cores", count=2),
@@ -92,17 +93,17 @@ CLAIMS: Final = (
     Claim("docs/operate/docker.md", _CONTAINERS, count=17),
     Claim("docs/operate/kubernetes.md", "kubernetes/test_operations.py"),
     Claim("docs/operate/monitoring.md", _SYSTEMD, begin=("timedatectl ",), count=1),
-    Claim("docs/operate/monitoring.md", "test_alerts_document.py", count=10),
-    Claim("docs/operate/restore.md", "test_restore_document.py", language="console"),
-    Claim("docs/operate/restore.md", "test_restore_document.py", count=6),
-    Claim("docs/operate/standby.md", "test_standby_document.py", language="console"),
-    Claim("docs/operate/standby.md", "test_standby_document.py", count=1),
-    Claim("docs/operate/tls.md", "test_tls_document.py", count=7),
+    Claim("docs/operate/monitoring.md", "documentation/test_alerts_document.py", count=10),
+    Claim("docs/operate/restore.md", "documentation/test_restore_document.py", language="console"),
+    Claim("docs/operate/restore.md", "documentation/test_restore_document.py", count=6),
+    Claim("docs/operate/standby.md", "documentation/test_standby_document.py", language="console"),
+    Claim("docs/operate/standby.md", "documentation/test_standby_document.py", count=1),
+    Claim("docs/operate/tls.md", "documentation/test_tls_document.py", count=7),
     Claim("docs/operate/upgrades.md", _SYSTEMD, count=4),
-    Claim("docs/operate/users.md", "test_users_document.py", language="console"),
-    Claim("docs/reference/http-api.md", "test_http_api_document.py", language="console"),
-    Claim("docs/reference/http-json.md", "test_http_api_document.py", language="console"),
-    Claim("docs/reference/http-cluster.md", "test_http_api_document.py", language="console"),
+    Claim("docs/operate/users.md", "documentation/test_users_document.py", language="console"),
+    Claim("docs/reference/http-api.md", _HTTP, language="console"),
+    Claim("docs/reference/http-json.md", _HTTP, language="console"),
+    Claim("docs/reference/http-cluster.md", _HTTP, language="console"),
 )
 """A command belongs to the first claim that matches."""
 
