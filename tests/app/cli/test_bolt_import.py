@@ -389,7 +389,9 @@ def test_the_schema_of_memgraph_is_copied(target, copy, monkeypatch):
     }
 
     def listing(_, *statements, database=None):
-        columns, rows = listings.get(statements[-1], ((), ()))
+        if statements[0] not in listings:
+            return None
+        columns, rows = listings[statements[0]]
         return [dict(zip(columns, row, strict=True)) for row in rows]
 
     monkeypatch.setattr(Connection, "listing", listing)

@@ -172,9 +172,17 @@ def test_uuids_become_strings_also_in_lists_and_type_constraints():
 
 
 @pytest.mark.parametrize("owner", [{"owningConstraint": "key"}, {"uniqueness": "UNIQUE"}])
-def test_a_constraint_that_only_its_index_reveals_is_missing(owner):
+def test_a_constraint_that_only_its_index_reveals_is_a_remark(owner):
     schema = read_schema(Listings({"SHOW INDEXES": [row("key", "RANGE", **owner)]}))
-    assert [line.partition(":")[0] for line in schema.omitted] == ["the constraint key"]
+    assert (schema.omitted, schema.remarks[-1].partition(":")[0]) == ([], "the constraint key")
+
+
+@pytest.mark.parametrize(("command", "omitted"), [("SHOW INDEX INFO", 0), ("SHOW INDEXES", 1)])
+def test_an_index_that_only_memgraphs_command_lists_is_optional(command, omitted):
+    known = {command: [{"index type": "text", "label": "L"}], "SHOW CONSTRAINTS": []}
+    schema = read_schema(Listings(known))
+    assert len(schema.omitted) == omitted
+    assert schema.omitted + schema.remarks == ["the index text L(): the type text is not supported"]
 
 
 @pytest.mark.parametrize(("quantization", "is_enabled"), [("NONE", False), ("SCALAR", True)])

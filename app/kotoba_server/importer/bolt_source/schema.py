@@ -65,6 +65,12 @@ class Schema:
     """Indexes and constraints that the source has and the target lacks, with the reasons."""
     remarks: list[str] = field(default_factory=list)
     """Other things that are not copied, and whose lack does not make the import incomplete."""
+    optional: set[str] = field(default_factory=set)
+    """The subjects that Neo4j's commands do not list. An import succeeds without them."""
+
+    def omit(self, subject: str, name: object, why: object) -> None:
+        lines = self.remarks if subject in self.optional else self.omitted
+        lines.append(f"the {subject} {name}: {why}")
 
 
 class _Unsupported(Exception):
@@ -73,18 +79,20 @@ class _Unsupported(Exception):
 
 def read_schema(connection: Connection) -> Schema:
     schema = Schema()
-    indexes = connection.listing(
-        "SHOW INDEXES YIELD *", "SHOW INDEXES", "CALL db.indexes()", "SHOW INDEX INFO"
-    )
-    constraints = connection.listing(
-        "SHOW CONSTRAINTS", "CALL db.constraints()", "SHOW CONSTRAINT INFO"
-    )
+    indexes = connection.listing("SHOW INDEXES YIELD *", "SHOW INDEXES", "CALL db.indexes()")
+    if indexes is None:
+        schema.optional.add("index")
+        indexes = connection.listing("SHOW INDEX INFO")
+    constraints = connection.listing("SHOW CONSTRAINTS", "CALL db.constraints()")
+    if constraints is None:
+        schema.optional.add("constraint")
+        constraints = connection.listing("SHOW CONSTRAINT INFO")
     for subject, rows in (("constraints", constraints), ("indexes", indexes)):
         if rows is None:
             schema.remarks.append(f"{subject}, if any: the source does not list them to this user")
     owned = {row.get("name"): row for row in indexes or () if _is_owned(row)}
     if constraints is None:
-        schema.omitted += (
+        schema.remarks += (
             f"the constraint {row.get('owningConstraint') or name}: the source lists only its "
             "index; run the command again as a user who may SHOW CONSTRAINTS"
             for name, row in owned.items()
@@ -97,7 +105,7 @@ def read_schema(connection: Connection) -> Schema:
                 schema.definitions.append(define(row, schema.remarks))
             except _Unsupported as error:
                 name = row.get("name") or row.get("indexName") or "without a name"
-                schema.omitted.append(f"the {subject} {name}: {error}")
+                schema.omit(subject, name, error)
     schema.remarks += _administration(connection)
     return schema
 
@@ -228,7 +236,7 @@ def _administration(connection: Connection) -> Iterator[str]:
 
 
 async def create_schema(api: Api, schema: Schema, meter: Meter) -> list[Definition]:
-    """Create the definitions, and return those that are ready. The others join ``omitted``."""
+    """Create the definitions, and return those that are ready. The others are omitted."""
     if not schema.definitions:
         return []
     meter.begin("indexes and constraints", float(len(schema.definitions) + 1), unit="definitions")
@@ -253,7 +261,7 @@ async def create_schema(api: Api, schema: Schema, meter: Meter) -> list[Definiti
         if scope not in (None, definition.scope):  # IF NOT EXISTS is content with the name.
             failures[name] = "the target has a different one of that name"
         if name in failures:
-            schema.omitted.append(f"the {subject} {name}: {failures[name]}")
+            schema.omit(subject, name, failures[name])
         elif scope is not None:
             created.append(definition)
         else:
