@@ -44,8 +44,6 @@ def test_a_type_is_inferred(tmp_path, cells, expected):
         ["12", "01234"],
         ["+4930123"],
         ["12E3"],
-        ["1.1", "1.10"],
-        ["2.20", *["1.5"] * 7_000, "2.2"],
         ["1", "9223372036854775808"],
         ["0.5", "9007199254740993"],
         ["0.12345678901234567891"],
@@ -112,3 +110,11 @@ def test_codes_are_told_from_quantities_across_the_parts_of_a_table(tmp_path):
         ["1", "4.1", "3.9", 2.5],
         ["1.0", "4.10", "3.10", 2.5],
     ]
+
+
+@pytest.mark.parametrize("distance", [0, 7_000])
+def test_two_spellings_of_a_number_stay_text_only_under_the_name_of_a_code(tmp_path, distance):
+    files = {"a.csv": "section_no,dose\n2.20,2.20\n" + "1.5,1.5\n" * distance + "2.2,2.2\n"}
+    ((source, rows),) = planned(tmp_path, files, ["a.csv"], infer_types=True)
+    assert rows[0].properties == {"section_no": "2.20", "dose": 2.2}
+    assert "--map 'dose=dose:string'" in source.hints[-1]

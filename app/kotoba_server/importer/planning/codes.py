@@ -11,13 +11,17 @@ from typing import Final
 
 from kotoba_server.importer.model.columns import Column
 
-__all__ = ["Fractions", "lost_code"]
+__all__ = ["Fractions", "is_code_column", "lost_code"]
 
 _FRACTION: Final = re.compile(r"\.(\d+)")
 _PADDED: Final = re.compile(r"\.\d+0\b")
 _DECIMAL: Final = re.compile(r"\d+(\.\d+)?")
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
-_CODE_NAMES: Final = frozenset({"id", "code", "version", "release", "section", "chapter"})
+_CODE_NAMES: Final = re.compile(
+    "article|chapter|clause|code|icd|id|outline|paragraph|parent|release|revision|section|sku"
+    "|subsection|verse|version|wbs"
+)
+_NUMBER_WORDS: Final = frozenset({"no", "nr", "num", "number"})
 _QUANTITY_NAMES: Final = re.compile(
     "amount|balance|cost|distance|fee|height|lat|latitude|length|lng|lon|longitude|percent|price"
     "|rate|rating|salary|score|temperature|total|value|weight|width"
@@ -37,13 +41,22 @@ class Fractions:
         self.has_padding = self.has_padding or bool(_PADDED.search(text))
 
 
-def lost_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str | None:
-    """Return a value of a column of floats whose trailing zeros have a meaning.
+def is_code_column(column: Column) -> bool:
+    """Only the role or name can tell: measurements may have both ``1.5`` and ``1.50`` too."""
+    nouns = [word for word in _words(column) if word not in _NUMBER_WORDS]
+    return column.role == "id" or any(map(_CODE_NAMES.fullmatch, nouns[-1:]))
 
-    They have if another value differs only by them, or if the column is named like a code.
+
+def _words(column: Column) -> list[str]:
+    return [word.lower() for word in _WORD.findall(column.name or "")]
+
+
+def lost_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str | None:
+    """Return a value of a column of floats whose trailing zeros may have a meaning.
+
+    They may if another value differs only by them, or if the column is named like a code.
     """
-    words = [word.lower() for word in _WORD.findall(column.name or "")]
-    is_code = column.role == "id" or not _CODE_NAMES.isdisjoint(words[-1:])
+    words, is_code = _words(column), is_code_column(column)
     is_uneven = fractions.has_padding and len(fractions.widths) > 1
     if is_code and is_uneven:
         return next(filter(_PADDED.search, cells), None)

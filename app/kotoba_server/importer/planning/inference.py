@@ -25,7 +25,7 @@ from kotoba_server.importer.model.notations import (
     number_readings,
 )
 from kotoba_server.importer.model.sources import BadSource, Source
-from kotoba_server.importer.planning.codes import Fractions, lost_code
+from kotoba_server.importer.planning.codes import Fractions, is_code_column, lost_code
 from kotoba_server.importer.planning.samples import Field, Sample, cell_batches, cells_of
 from kotoba_server.importer.reading import content_of
 
@@ -242,7 +242,7 @@ def with_shared_types(sources: Sequence[Source], samples: Sequence[Sample]) -> l
 
 
 def _with_codes(parts: Sequence[Source], sampled: Field, fractions: Fractions) -> Sequence[Source]:
-    """Take back the inferred type float from a column that holds codes."""
+    """Take back the inferred type float from a column of codes, and warn if in doubt."""
     key = sampled.key
     columns = [column_of(part, sampled.text, key) for part in parts]
     floats = [column for column in columns if column.kind == "float"]
@@ -250,6 +250,12 @@ def _with_codes(parts: Sequence[Source], sampled: Field, fractions: Fractions) -
     if not floats or (code := lost_code(floats[0], fractions, cells)) is None:
         return parts
     name = floats[0].name
+    if not is_code_column(floats[0]):
+        hint = (
+            f"warning: as a float, {code!r} equals another value of {name}; if they are codes, "
+            f"--map '{sampled.text}={name}:string' keeps them apart"
+        )
+        return [replace(part, hints=(*part.hints, hint)) for part in parts]
     hint = (
         f"{name} stayed text, because a float would drop the last zero of {code!r}; "
         f"--map '{sampled.text}={name}:float' converts it"
