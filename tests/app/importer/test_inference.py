@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from io import BytesIO
+
 import pytest
 
+from cluster_core.graph.model.cid import cid_text
+from kotoba_server.cli.exports.graph_tables import DelimitedTable
 from tests.app.importer.planned import planned, rows_of
 
 
@@ -93,13 +97,32 @@ def test_the_value_that_keeps_a_column_text_is_named(tmp_path):
         ("int", ["[1,234]", "{5,6}", "7"], [[1, 234], [5, 6], [7]]),
         ("date", ['["2024-01-02"]'], [dates("date", "2024-01-02")]),
         ("string", [r'["a, \"b", ""]', "", "['c' 'd']"], [['a, "b', ""], None, ["c", "d"]]),
-        ("string", ["[Neo]", "[Mr Smith, O'Neil]"], [["Neo"], ["Mr Smith", "O'Neil"]]),
+        ("string", ["[0, 1]", "{}"], [["[0, 1]"], ["{}"]]),
         ("string", ["[draft]"], [["[draft]"]]),
         ("string", ["[0, 1]", "open"], [["[0, 1]"], ["open"]]),
     ],
 )
 def test_a_list_may_be_in_brackets(tmp_path, kind, cells, expected):
     assert repr(values(tmp_path, cells, f"v:{kind}[]")) == repr(expected)
+
+
+def test_unquoted_items_in_brackets_are_split_on_request(tmp_path):
+    files = {"a.csv": 'id,v:string[]\na,[Neo]\nb,"[Mr Smith, O\'Neil]"\n'}
+    ((source, _),) = planned(tmp_path, files, ["a.csv"])
+    assert any("--list-delimiter ," in note for note in source.notes)
+    rows = rows_of(tmp_path, files, ["a.csv"], list_delimiter=",")
+    assert [row.properties["v"] for row in rows] == [["Neo"], ["Mr Smith", "O'Neil"]]
+
+
+def test_an_exported_item_that_looks_like_a_list_reads_back(tmp_path):
+    properties, stream = {"v": ['["a", "b"]']}, BytesIO()
+    nodes = [{"cid": cid_text(bytes(32)), "labels": ["P"], "properties": properties}]
+    table = DelimitedTable("nodes", ",")
+    table.observe(nodes)
+    table.write(stream, [nodes])
+    assert b"v:string[]" in stream.getvalue()
+    (row,) = rows_of(tmp_path, {"a.csv": stream.getvalue()}, ["a.csv"])
+    assert row.properties == properties
 
 
 def test_codes_are_told_from_quantities_across_the_parts_of_a_table(tmp_path):

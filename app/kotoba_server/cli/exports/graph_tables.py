@@ -86,8 +86,6 @@ class DelimitedTable(_Table):
         if kind in ("int", "float", "bool", JSON):
             return kind
         texts = list(map(plain_text, value if type(value) is list else [value]))
-        if kind == "string[]" and texts[0].startswith(("[", "{")):  # It may read as a whole list.
-            return JSON
         return kind if all(map(_is_plain_item, texts)) and not is_formula(texts[0]) else JSON
 
     def write(self, stream: BinaryIO, batches: Iterable[Sequence[Entity]]) -> None:

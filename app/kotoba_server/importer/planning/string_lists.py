@@ -1,6 +1,7 @@
 """Detects the ``string[]`` columns whose lists are in brackets.
 
-``[draft]`` may be one string, so a column is judged by all its fields.
+``[draft]`` and ``[0, 1]`` may each be one string. So all fields of a column must be in brackets,
+and one must quote an item or separate its items by the list delimiter.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from kotoba_server.importer.model.bracketed_lists import bracketed_items
 from kotoba_server.importer.model.columns import Column
@@ -19,28 +20,42 @@ from kotoba_server.importer.planning.samples import Sample, cells_of
 
 __all__ = ["with_bracketed_lists"]
 
+_QUOTED_START: Final = re.compile(r"""\s*.\s*["']""")
+
 
 def with_bracketed_lists(source: Source, sample: Sample) -> Source:
+    if _is_export(sample):
+        return source
     implied, notes = dict(source.implied), list(source.notes)
     for field in sample.fields:
         with suppress(BadSource):  # Reading reports it.
             column = column_of(source, field.text, field.key)
             if column.kind != "string" or not column.is_list:
                 continue
-            has_lists, obstacle = _survey(column, cells_of(source, field.key))
+            has_lists, obstacle = _survey(
+                column, cells_of(source, field.key), source.list_delimiter
+            )
             if has_lists and obstacle is None:
                 notation = column.notation._replace(has_brackets=True)
                 implied[field.key] = replace(column, notation=notation)
                 notes.append(f"lists in brackets in {column.name} (--map)")
-            elif has_lists or any(_survey(column, [cell])[0] for cell in field.cells):
-                notes.append(
-                    f"kept the brackets in {column.name} as text, because {obstacle!r} is no "
-                    f"such list (--null, or the type {column.name}:json)"
+            elif has_lists or any(_survey(column, [cell], ",")[0] for cell in field.cells):
+                why = (
+                    "no item is quoted (--list-delimiter , splits them)"
+                    if obstacle is None
+                    else f"{obstacle!r} is no such list (--null, or the type {column.name}:json)"
                 )
+                notes.append(f"kept the brackets in {column.name} as text, because {why}")
     return replace(source, implied=implied, notes=tuple(notes))
 
 
-def _survey(column: Column, cells: Iterable[Any]) -> tuple[bool, str | None]:
+def _is_export(sample: Sample) -> bool:
+    """``kotoba export`` begins each row with a CID, and puts no ``string[]`` in brackets."""
+    ids = (field for field in sample.fields[:1] if field.text in (":ID", ":START_ID"))
+    return any(str(cell).startswith("bafyrei") for field in ids for cell in field.cells[:1])
+
+
+def _survey(column: Column, cells: Iterable[Any], delimiter: str) -> tuple[bool, str | None]:
     """Return whether a field is clearly a list in brackets, up to the first that cannot be one."""
     has_lists = False
     for cell in filter(None, cells):
@@ -48,5 +63,6 @@ def _survey(column: Column, cells: Iterable[Any]) -> tuple[bool, str | None]:
             continue
         if not isinstance(cell, str) or (items := bracketed_items(cell)) is None:
             return has_lists, str(cell)[:40]
-        has_lists = has_lists or len(items) != 1 or bool(re.match(r"""\s*.\s*["']""", cell))
+        is_delimited = delimiter == "," and len(items) > 1
+        has_lists = has_lists or is_delimited or bool(_QUOTED_START.match(cell))
     return has_lists, None
