@@ -14,7 +14,6 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.members import Members
@@ -46,25 +45,18 @@ class Compatibility:
         members: Members,
         member_directory: MemberDirectory,
         databases: Databases,
-        drops: DatabaseDrops,
     ) -> None:
         self._meta = meta
         self._members = members
         self._member_directory = member_directory
         self._databases = databases
-        drops.on_begin.append(self._keep_edition)
+        databases.on_create.append(self._raise_edition)
         meta.serve(_RAISE, self._serve_raise)
 
     def level(self) -> int:
         """Return the level as known locally."""
         self._members.refresh()
-        return self._level_of(self._member_directory.members)
-
-    def _level_of(self, members: MemberList) -> int:
-        """A second database changes the edition, which is all that separates these two levels."""
-        if members.recorded_level == levels.ADMINISTRATION and self.has_second_database():
-            return levels.ENTERPRISE
-        return members.level
+        return self._member_directory.members.level
 
     def has_second_database(self) -> bool:
         return any(info.id and info.state == "online" for info in self._databases.list())
@@ -86,7 +78,10 @@ class Compatibility:
         return "enterprise" if self._is_enterprise() else "community"
 
     def _is_enterprise(self) -> bool:
-        return self.level() >= levels.ENTERPRISE or self.has_second_database()
+        """At level 0.4, a second database may be older than the upgrade, and so does not count."""
+        if (level := self.level()) == levels.SINGLE_DATABASE:
+            return self.has_second_database()
+        return level >= levels.ENTERPRISE
 
     async def raise_to(self, level: int, deadline: float) -> bool:
         """Record ``level``, and return False if it held already. Raises InvalidRequest."""
@@ -95,6 +90,8 @@ class Compatibility:
         require_version(version, COMPATIBILITY_LEVELS, "this command")
         if level < before:
             raise InvalidRequest(f"it is {levels.NAMES[before]}, and cannot be lowered")
+        if level == levels.ADMINISTRATION and self._is_enterprise():
+            level = levels.ENTERPRISE  # a higher level must not take the edition back
         self._member_directory.learn(await self._meta.ask(_RAISE, _Raise(level), deadline))
         return level > before
 
@@ -112,6 +109,7 @@ class Compatibility:
         if after.level != members.level:
             self._members.write(draft, after)
 
-    def _keep_edition(self, draft: Draft, evaluation: Evaluation) -> None:
-        """Record the level that a second database has brought, so that its drop does not end it."""
-        self.adopt(draft, evaluation, self._level_of(self._members.newest(evaluation)))
+    def _raise_edition(self, draft: Draft, evaluation: Evaluation) -> None:
+        """A new database changes the edition, which is all that separates these two levels."""
+        if self._members.newest(evaluation).recorded_level == levels.ADMINISTRATION:
+            self.adopt(draft, evaluation, levels.ENTERPRISE)

@@ -76,8 +76,6 @@ class DatabaseDrops:
         self._credentials = credentials
         self._follow = follow
         self._holds = holds
-        self.on_begin: Final[list[Callable[[Draft, Evaluation], None]]] = []
-        """Each may add to the command that begins a drop."""
         self.cleanups: Final[list[Callable[[DatabaseInfo], Awaitable[None]]]] = []
         """Each frees what this server keeps for a dropped database, outside its replicas. It runs
         before the server confirms, at least once, and also if the server was down at the drop.
@@ -137,8 +135,6 @@ class DatabaseDrops:
             draft.delete(keys.placement(META_GROUP, group))
         if revokes:
             self._credentials.revoke_database(draft, evaluation, row.info.name)
-        for extend in self.on_begin:
-            extend(draft, evaluation)
         await self._meta.propose(replica, draft)
 
     async def advance(self, database: DatabaseId) -> list[NodeId]:

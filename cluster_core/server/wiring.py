@@ -362,7 +362,7 @@ class Subsystems(ABC):
         )
         self.placements.on_dropped.append(self._forget_groups)
         self.compatibility = Compatibility(
-            meta, self.members, self.member_directory, self.database_catalog, self.database_drops
+            meta, self.members, self.member_directory, self.database_catalog
         )
 
     def _wire_activity(self, incarnation: int) -> None:

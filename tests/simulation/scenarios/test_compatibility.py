@@ -53,6 +53,30 @@ def test_a_cluster_keeps_the_behaviour_that_it_had(releases, expected) -> None:
     play(0, scenario, nodes=1)
 
 
+def test_an_upgrade_keeps_the_edition_of_a_cluster_with_a_second_database() -> None:
+    async def scenario(world: World) -> None:
+        (node,) = world.nodes
+        await run_release(world, "0.4")
+        await cypher(node, "CREATE DATABASE shop")
+        await run_release(world, "0.5")
+        for statement in ("CREATE DATABASE shop IF NOT EXISTS", "DROP DATABASE shop"):
+            await cypher(node, statement)
+            assert await behaviour(node) == ("0.4", "community")
+
+    play(0, scenario, nodes=1)
+
+
+def test_a_higher_level_does_not_take_the_edition_back() -> None:
+    async def scenario(world: World) -> None:
+        (node,) = world.nodes
+        await upgrade_from(world, "0.3")
+        await node.ask(lambda cluster: cluster.create_database("shop"))
+        await cypher(node, RAISE.replace("0.5", "0.4"))
+        assert await behaviour(node) == ("0.5", "enterprise")
+
+    play(0, scenario, nodes=1)
+
+
 def test_a_second_database_changes_the_edition_for_good() -> None:
     async def scenario(world: World) -> None:
         (node,) = world.nodes
