@@ -84,6 +84,7 @@ class FragmentAnswer(msgspec.Struct, array_like=True, frozen=True):
     scanned: int = 0
     plan: bytes = b""
     """For ``PROFILE``, the encoded steps that the server ran."""
+    has_unstable_page: bool = False
 
 
 class Answered(NamedTuple):

@@ -100,7 +100,8 @@ _UNSTABLE_PAGE: Final = _Kind(
 UNSTABLE_PAGE: Final = Notification(
     _UNSTABLE_PAGE.code,
     _UNSTABLE_PAGE.title,
-    "There are too many rows to put into a stable order. Page by a key with WHERE and ORDER BY.",
+    "There are too many rows to put into a stable order. If you read them in pages, write SKIP 0 "
+    "on the first, or page by a key with WHERE and ORDER BY.",
     "WARNING",
     "PERFORMANCE",
     Position(0, 1, 1),

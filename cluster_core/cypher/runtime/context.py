@@ -104,7 +104,7 @@ class ExecutionContext:
     piece: Piece | None = None
     """The piece of a fragment that is running."""
     has_unstable_page = False
-    """The rows before a ``SKIP`` were too many to put into a stable order."""
+    """The rows of a page were too many to put into a stable order."""
     store_cost = 0.0
     """The estimated cost of the statement without the column cache, if it has fragments."""
 

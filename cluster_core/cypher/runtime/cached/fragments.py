@@ -117,9 +117,7 @@ async def answer_of(
                 rows += len(part)
                 run.take(kept=len(data))
                 await run.spend(len(part) + len(data) // _BYTES_PER_WORK)
-    if run.has_unstable_page:
-        return FragmentAnswer("declined")  # only the coordinator can warn the client
-    return FragmentAnswer("rows", encoded, rows)
+    return FragmentAnswer("rows", encoded, rows, has_unstable_page=run.has_unstable_page)
 
 
 @dataclass
@@ -185,6 +183,7 @@ class Scatter(BatchStage):
             if isinstance(answer.outcome, Failure):
                 raise answer.outcome.error()
             run.graph.scanned += answer.scanned
+            run.has_unstable_page |= answer.has_unstable_page
             if run.profile is not None:
                 usage = PieceUsage(server, len(piece.partitions), size, replace(answer, batches=[]))
                 run.profile.setdefault(self.pipeline[0], ResourceUsage()).pieces.append(usage)

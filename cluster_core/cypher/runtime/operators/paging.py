@@ -7,7 +7,7 @@ top-k sort.
 
 The client has not asked for this sort, so it must not make the statement fail. Near a limit of the
 statement, :class:`Page` passes on the rest of the segment unsorted, and the result gets a warning.
-A first page, which may be just a ``LIMIT``, gives up much sooner and without a warning.
+A first page, which may be just a ``LIMIT``, must stop early, and so gives up much sooner.
 
 On the column cache that is after about 500 surplus matches for each row of the limit, up to 25,000
 and 40 for each row. On the store it is after a seventh of that.
@@ -136,7 +136,7 @@ class Page(Sort):
 
     def give_up(self) -> None:
         self.is_unsorted, self.satisfied = True, self.has_enough
-        self.run.has_unstable_page |= not self.is_first
+        self.run.has_unstable_page = True
 
     async def _in_segments(self, batch: Batch) -> Batches:
         if self.bounds is None:

@@ -168,6 +168,27 @@ def test_pages_agree_after_eviction_and_reopening(database, cache_bytes, mode, m
         play(0, scenario, nodes=3, config=config)
 
 
+@pytest.mark.simulation
+@pytest.mark.parametrize("mode", [nullcontext, forced_sharding])
+def test_a_first_page_has_the_order_of_later_ones_or_a_warning(mode, monkeypatch):
+    async def scenario(world):
+        async def run(text):
+            return await world.nodes[0].ask(lambda cluster: cluster.execute_cypher(text))
+
+        await settle(world)
+        await run("CREATE (a:N) WITH a UNWIND range(1, 30) AS i CREATE (a)-[:R]->({i: i})")
+        text = "MATCH (a:N)-->(b), (a)-->(c) WHERE b.i <> c.i RETURN b.i, c.i"
+        expected, first = await run(f"{text} SKIP 0 LIMIT 50"), await run(f"{text} LIMIT 50")
+        assert (first.rows, first.notifications) == (expected.rows, ())
+        monkeypatch.setattr(paging, "_first_work_max", lambda _: 0)
+        first = await run(f"{text} LIMIT 50")
+        assert (len(first.rows), list(first.notifications)) == (50, [UNSTABLE_PAGE])
+
+    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    with mode(), eager_cache(patience_s=30):
+        play(0, scenario, nodes=3, config=CONFIG)
+
+
 @pytest.fixture(params=STORAGES)
 async def ring(request, patient_statements):
     """A ring of 2,000 nodes whose texts exceed the memory of a statement."""
@@ -196,10 +217,11 @@ async def test_a_page_stops_early_and_holds_no_skipped_rows(ring):
         "MATCH (:N {i: 0})-[*..60]->(b) RETURN b.i LIMIT 5",
         "MATCH (:N {i: 0}) UNWIND range(1, 10000000000) AS i WITH i WHERE i < 6 RETURN i LIMIT 5",
         "MATCH (:N {i: 0}) UNWIND range(5000, 0, -1) AS i WITH i WHERE 1 / i = 0 RETURN i LIMIT 5",
-        "MATCH (a:N) RETURN DISTINCT a.text SKIP 5 LIMIT 5",
     ):
         result = await ring.execute_cypher(text)
-        assert (len(result.rows), result.notifications) == (5, ()), text
+        assert (len(result.rows), list(result.notifications)) == (5, [UNSTABLE_PAGE]), text
+    result = await ring.execute_cypher("MATCH (a:N) RETURN DISTINCT a.text SKIP 5 LIMIT 5")
+    assert (len(result.rows), result.notifications) == (5, ())
 
 
 @pytest.mark.slow
