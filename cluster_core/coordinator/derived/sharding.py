@@ -107,6 +107,7 @@ class Sharding:
             await scatter.spread(missing, frozenset(failures))
         while missing and self._router.may_try_again(deadline - ROUND_PAUSE_S):
             await asyncio.sleep(ROUND_PAUSE_S)
+            avoided.clear()  # a holder that was left as late may be the only one that can answer
             await scatter.spread(missing, frozenset())
         if suspects is not None:
             suspects.clear()

@@ -187,3 +187,19 @@ def test_an_answer_that_overlaps_that_of_a_hedge_is_dropped(monkeypatch):
     monkeypatch.setattr(sharding._Scatter, "_accept", accept_all)
     with pytest.raises(AssertionError, match="not counted once"):
         timed_scatters(delays_s)
+
+
+def test_a_late_holder_is_asked_again_if_no_other_can_answer(monkeypatch):
+    async def ask(server, partitions):
+        if server != "n1" or next(is_building, False):
+            raise NoLeader("building")
+        await asyncio.sleep(4)
+        return partitions
+
+    async def scenario(world):
+        subject._hedges.avoid("n1")
+        assert await subject.scatter([13], ask) == [[13]]
+
+    subject, is_building = sharding_at(rounds=20), iter([True])
+    monkeypatch.setattr(subject._hedges, "allows", lambda _: False)
+    play(0, scenario, nodes=0)
