@@ -33,7 +33,7 @@ _EDGE_TYPE: Final = slice(keys.ADJACENCY_PREFIX, -2 * ID_BYTES - 1)
 
 
 class ReadScope(NamedTuple):
-    """What a scan or an expansion reads: the entities of ``kind`` with any of ``labels``."""
+    """The scope of a scan or an expansion: the entities of ``kind`` with any of ``labels``."""
 
     kind: int
     labels: Sequence[str]
