@@ -94,7 +94,7 @@ def test_a_holder_that_never_reaches_the_snapshot_delays_a_statement_once(kind, 
     async def scenario(world, holder, read):
         database = holder.cluster.node.default
         (index,) = database.searches.local.values()
-        monkeypatch.setattr(database.statements.columns, "_advance", never)
+        monkeypatch.setattr(database.statements.columns._advancer, "advance", never)
         monkeypatch.setattr(index, "_reach", never)
         await cypher(world.nodes[0], "CREATE (:Other)")
         assert 1 < await read() < MOVED_S
