@@ -1,1 +1,1 @@
-"""What undecided transactions hold in a partition: write intents, locks and advisory locks."""
+"""Write intents, locks and advisory locks of the undecided transactions in a partition."""
