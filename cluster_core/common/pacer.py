@@ -1,7 +1,7 @@
 """Pacer: slows bulk work down while clients read anywhere in the cluster.
 
 The scheduler (``scheduler.py``) is not enough for index builds, imports and rebalancing. They run
-on all servers at once, and half of their cost is replication, which never gives way. A strong read
+on all servers at once, and much of their cost is replication, which never gives way. A strong read
 needs a response from each of those servers. So while snapshot rounds for clients keep arriving, a
 server runs one small *step* of bulk work at a time, and rests in proportion to its duration.
 """
@@ -24,7 +24,7 @@ READS_MIN: Final = 4
 WINDOW_S: Final = 2.0
 """Bulk work is paced if there were so many reads in this time."""
 EVALUATION_REST: Final = 5.0
-"""The rest after a step that only evaluates and proposes. Its replication fills a third of that."""
+"""The rest after a step that only evaluates and proposes. Its replication runs meanwhile."""
 BACKGROUND_REST: Final = 4.0
 BACKGROUND_REST_S_MAX: Final = 0.1
 """The same for local work that no client waits for, and that all servers do at the same time."""
@@ -33,6 +33,7 @@ STEP_S_MAX: Final = 1.0
 """A step that takes longer is probably blocked, and loses its turn."""
 PACED_FRACTION: Final = 0.4
 UNPACED_S: Final = 10.0
+"""A request is paced for that fraction of its time, not counting so many seconds at its end."""
 
 
 def paced_until(deadline: float) -> float:
