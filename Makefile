@@ -34,9 +34,10 @@ waived_or_fail = $(if $(filter $(1),$(subst $(comma), ,$(WAIVE))),echo "waived: 
 CACHE ?= on
 SEEDS ?= 1000
 FIRST ?= 0
+COUNT ?= 5000
 SECONDS ?= 60
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install-and-tck test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install-and-tck test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
@@ -53,6 +54,7 @@ help:
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded"
 	@echo "make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
+	@echo "make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=5000"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"
@@ -177,6 +179,9 @@ tck-all: $(READY)
 
 manual: $(READY)
 	@$(BIN)/python -m tests.cypher_manual "$(or $(MANUAL),$(error set MANUAL to a checkout of neo4j/docs-cypher))" '$(value ONLY)'
+
+oracle: $(READY) $(CLIENTS_READY)
+	@$(SEEDED) -m tests.oracle --seed $(FIRST) --count $(COUNT)
 
 soak: $(TOOLS_READY)
 	KOTOBA_TEST_SEED=now KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process

@@ -1,0 +1,53 @@
+"""``python -m tests.oracle``: send the same statements to Neo4j and to Kotoba, and compare."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import sys
+from contextlib import closing
+from pathlib import Path
+
+from benchmarks.neo4j_server import LTS, Neo4jMissing
+from tests.documents import ROOT
+from tests.oracle.corpora import CORPORA, sample
+from tests.oracle.recording import Recording
+from tests.oracle.report import Report
+from tests.oracle.runs import compare, kotoba_url, record
+
+
+def main(arguments: list[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.oracle", description=__doc__)
+    option = parser.add_argument
+    option("--seed", type=int, default=0)
+    option("--count", type=int, default=5000, help="distinct statements (default: %(default)s)")
+    option("--corpus", nargs="+", choices=CORPORA, default=[*CORPORA], help="default: all")
+    option("--only", default="", metavar="TEXT", help="run only the drawn cases that contain this")
+    option("--neo4j", default=LTS, metavar="VERSION", help="default: %(default)s")
+    option("--cache", type=Path, default=ROOT / ".cache/oracle", help="folder of Neo4j's answers")
+    option("--samples", type=int, default=2, help="statements shown for each kind of difference")
+    options = parser.parse_args(arguments)
+
+    cases = []
+    for name, drawn in sample(options.corpus, options.seed, options.count).items():
+        chosen = [case for case in drawn if any(options.only in s.text for s in case.statements)]
+        distinct = {repr(statement) for case in chosen for statement in case.statements}
+        print(f"{name}: {len(distinct):,} distinct statements in {len(chosen):,} cases", flush=True)
+        cases += chosen
+    if not cases:
+        parser.error("these options select no case")
+    with closing(Recording(options.cache, options.neo4j)) as recording:
+        record(cases, recording)
+        with kotoba_url() as url:
+            report = Report(compare(cases, recording, url))
+    print(*report.lines(options.samples), sep="\n")
+    return 1 if report.unlisted else 0
+
+
+if __name__ == "__main__":
+    logging.getLogger("neo4j").setLevel(logging.CRITICAL)
+    sys.stdout.reconfigure(errors="backslashreplace")
+    try:
+        sys.exit(main())
+    except Neo4jMissing as error:
+        sys.exit(str(error))

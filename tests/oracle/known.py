@@ -1,0 +1,19 @@
+"""The known differences, each with its row of "What differs from Neo4j"."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tests.oracle.comparison import Difference, Known
+
+__all__ = ["KNOWN", "subject_of"]
+
+KNOWN: Final[tuple[Known, ...]] = ()
+
+
+def subject_of(difference: Difference) -> str | None:
+    """Return the documented reason for a difference, or None if there is none."""
+    for subject, aspect, applies in KNOWN:
+        if aspect == difference.aspect and applies(difference):
+            return subject
+    return None
