@@ -120,17 +120,19 @@ def run_program(command, url, tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("package", LIBRARIES)
+def run_library(package, url, folder):
+    if package in LIBRARIES:
+        program, requirements = LIBRARIES[package]
+        run_program([interpreter_with(requirements), HERE / "programs" / program], url, folder)
+    else:
+        shutil.copytree(HERE / "javascript", folder, dirs_exist_ok=True)
+        (folder / "node_modules").symlink_to(node_modules())
+        run_program([NODE_BIN / "node", JAVASCRIPT_LIBRARIES[package]], url, folder)
+
+
+@pytest.mark.parametrize("package", [*LIBRARIES, *JAVASCRIPT_LIBRARIES])
 def test_a_program_written_for_neo4j_works(package, url, tmp_path):
-    program, requirements = LIBRARIES[package]
-    run_program([interpreter_with(requirements), HERE / "programs" / program], url, tmp_path)
-
-
-@pytest.mark.parametrize("package", JAVASCRIPT_LIBRARIES)
-def test_a_javascript_program_written_for_neo4j_works(package, url, tmp_path):
-    shutil.copytree(HERE / "javascript", tmp_path, dirs_exist_ok=True)
-    (tmp_path / "node_modules").symlink_to(node_modules())
-    run_program([NODE_BIN / "node", JAVASCRIPT_LIBRARIES[package]], url, tmp_path)
+    run_library(package, url, tmp_path)
 
 
 @pytest.mark.parametrize("version", ["4.0", "4.1", "4.2", "4.3"])

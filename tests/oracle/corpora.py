@@ -6,13 +6,20 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from tests.oracle import patterns
+from tests.oracle import clauses, fuzzed, libraries, patterns, queries, schema
 from tests.oracle.cases import Case
 
 __all__ = ["CORPORA", "sample"]
 
 CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]] = {
     "patterns": (patterns.cases, 2),
+    "reads": (queries.reads, 6),
+    "writes": (queries.writes, 3),
+    "transactions": (queries.transactions, 3),
+    "clauses": (clauses.cases, 3),
+    "schema": (schema.cases, 1),
+    "fuzzed": (fuzzed.cases, 1),
+    "libraries": (libraries.cases, 2),
 }
 """Each with its weight in a sample."""
 

@@ -1,0 +1,70 @@
+"""Compares a sample with a real Neo4j, and shows that faults planted in the engine are caught."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+
+import pytest
+
+from benchmarks.neo4j_server import LTS, Neo4jMissing
+from cluster_core.cypher import engine
+from cluster_core.cypher.binder import projections
+from cluster_core.cypher.runtime.operators import updates
+from tests.fuzz.runs import serving
+from tests.oracle.__main__ import main
+from tests.oracle.corpora import CORPORA, sample
+from tests.oracle.recording import Recording
+from tests.oracle.report import Report
+from tests.oracle.runs import compare, record
+from tests.prerequisites import missing
+
+pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
+
+NAMES = [name for name in CORPORA if name != "libraries"]
+COUNT = 400
+
+
+def sort_ascending_only(patch):
+    sort_key = projections.SortKey
+    patch.setattr(projections, "SortKey", lambda expression, _: sort_key(expression, False))
+
+
+def reverse_new_relationships(patch):
+    create = updates.create
+
+    def reversing(run, new, row, properties):
+        if isinstance(new, updates.NewRelationship):
+            new = updates.replace(new, source=new.target, target=new.source)
+        create(run, new, row, properties)
+
+    patch.setattr(updates, "create", reversing)
+
+
+async def unlisted_aspects(cases, cache):
+    def report_of(address):
+        with closing(Recording(cache, LTS)) as recording:
+            return Report(compare(cases, recording, f"bolt://{address}"))
+
+    async with serving(keys=False) as (cluster, _):
+        report = await asyncio.to_thread(report_of, cluster.bolt_addresses()[0])
+    return {found[0].aspect for found in report.unlisted.values()}
+
+
+def test_a_sample_agrees_until_a_fault_is_planted(tmp_path):
+    drawn = sample(NAMES, 0, COUNT)
+    try:
+        with closing(Recording(tmp_path, LTS)) as recording:
+            record([case for cases in drawn.values() for case in cases], recording)
+    except Neo4jMissing as error:
+        missing("maven", str(error))
+    assert main(["--count", str(COUNT), "--cache", str(tmp_path), "--corpus", *NAMES]) == 0
+
+    for plant, corpus, aspect in (
+        (sort_ascending_only, "reads", "order"),
+        (reverse_new_relationships, "writes", "graph"),
+    ):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(engine, "_programs", engine._ProgramCache())  # holds the faulty plans
+            plant(patch)
+            assert aspect in asyncio.run(unlisted_aspects(drawn[corpus], tmp_path))
