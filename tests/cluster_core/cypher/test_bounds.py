@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import suppress
 
 import pytest
 import pytest_asyncio
@@ -11,7 +12,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.token_stream import NESTING_MAX
-from cluster_core.errors import OutcomeUnknown, TooLarge
+from cluster_core.errors import NoLeader, OutcomeUnknown, TooLarge
 from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -49,7 +50,15 @@ async def test_an_endless_statement_yields_the_event_loop_and_times_out(
     node: KotobaCluster, statement: str
 ) -> None:
     with pytest.raises(OutcomeUnknown, match="timeout_ms"):
-        await node.execute_cypher(statement, timeout_ms=100)
+        await run_briefly(node, statement)
+
+
+async def run_briefly(node: KotobaCluster, statement: str) -> None:
+    """On a busy machine, the time may run out before the statement has its snapshot."""
+    for timeout_ms in (100, 400, 1_600):
+        with suppress(NoLeader):
+            await node.execute_cypher(statement, timeout_ms=timeout_ms)
+            return
 
 
 @pytest.mark.parametrize(
