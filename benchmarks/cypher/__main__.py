@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import tempfile
 from pathlib import Path
 from typing import Annotated
@@ -9,7 +10,7 @@ from typing import Annotated
 import typer
 
 from benchmarks.command import say, start
-from benchmarks.cypher.peers import installed_peers
+from benchmarks.cypher.peers import installed_peers, installed_servers
 from benchmarks.cypher.report import report, write_report
 from benchmarks.cypher.run import Plan, run
 from benchmarks.cypher.statements import STATEMENTS
@@ -38,7 +39,8 @@ def main(
         Path | None, typer.Option(metavar="FOLDER", help="Keep the data, and load it only once.")
     ] = None,
 ) -> None:
-    """Time Cypher statements in a local cluster, and in Ladybug and ArcadeDB if installed."""
+    """Time Cypher statements in a local cluster, and in Neo4j, ArcadeDB and Ladybug."""
+    logging.getLogger("neo4j").setLevel(logging.ERROR)  # it logs every notification
     if writes:
         if dirty or writes_per_s or only or keep:
             raise typer.BadParameter("--dirty, --writes-per-s, --only and --keep are for reads")
@@ -57,7 +59,7 @@ def main(
 
 
 def _writes(plan: WritePlan, *, with_peer: bool) -> None:
-    peers = {name: it for name, it in installed_peers().items() if with_peer and name == "ArcadeDB"}
+    peers = installed_servers() if with_peer else {}
     with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as temporary:
         results = run_writes(plan, Path(temporary), peers, say)
     print(*write_report(results), sep="\n")

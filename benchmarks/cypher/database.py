@@ -1,4 +1,4 @@
-"""The interface of a database under test, and the HTTP client for those that are servers."""
+"""The interface of a database under test, and the clients for those that are servers."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from http import HTTPStatus
 from http.client import HTTPConnection
 from typing import Any, Final, Protocol
 
+import neo4j
 import orjson
+from neo4j.exceptions import Neo4jError
 
 from benchmarks.cypher.shop import Table
 
-__all__ = ["TIMEOUT_MS", "Database", "Http", "Refused", "Rows"]
+__all__ = ["TIMEOUT_MS", "Bolt", "Database", "Http", "Refused", "Rows"]
 
 TIMEOUT_MS: Final = 60_000
 _LOAD_S: Final = 1_800
@@ -30,6 +32,27 @@ class Database(Protocol):
     def execute(self, text: str, parameters: Mapping[str, object]) -> Rows: ...
 
     def close(self) -> None: ...
+
+
+class Bolt:
+    """A session of Neo4j's driver with one server. It connects when it is first used."""
+
+    def __init__(
+        self, address: str, database: str = "neo4j", login: tuple[str, str] | None = None
+    ) -> None:
+        self.address, self.database, self.login = address, database, login
+        self.driver = neo4j.GraphDatabase.driver(f"bolt://{address}", auth=login)
+        self._session = self.driver.session(database=database)
+
+    def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
+        try:
+            return self._session.run(text, dict(parameters)).values()
+        except Neo4jError as error:
+            raise Refused(str(error)) from error
+
+    def close(self) -> None:
+        self._session.close()
+        self.driver.close()
 
 
 class Http:

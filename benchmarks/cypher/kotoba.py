@@ -1,4 +1,4 @@
-"""Kotoba under test: a local cluster with three replicas, and strong reads over HTTP."""
+"""Kotoba under test: a local cluster with three replicas, and strong reads."""
 
 from __future__ import annotations
 
@@ -8,16 +8,17 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Final
 
 from benchmarks.cypher.background import write, writing
-from benchmarks.cypher.database import TIMEOUT_MS, Http, Refused, Rows
+from benchmarks.cypher.database import TIMEOUT_MS, Bolt, Http, Refused, Rows
 from benchmarks.cypher.shop import Table, write_csv
-from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run, node_environment
 
-__all__ = ["Kotoba"]
+__all__ = ["Kotoba", "KotobaOverBolt"]
 
 _WAIT_S: Final = 600.0
 _POLL_S: Final = 0.2
@@ -27,8 +28,8 @@ _TYPES: Final = {int: "int", float: "float", str: "string", list: "float[]"}
 
 
 class Kotoba:
-    """Statements go to the first server. ``cache_bytes`` is each server's column cache budget, and
-    ``options`` are other settings.
+    """Statements go to the first server, over HTTP. ``cache_bytes`` is each server's column cache
+    budget, and ``options`` are other settings.
     """
 
     def __init__(
@@ -71,13 +72,14 @@ class Kotoba:
 
     def constrain(self, label: str) -> None:
         """Make ``id`` unique among the nodes with ``label``, and wait until that is enforced."""
+        execute = partial(_execute, self._servers[0])
         try:
-            self.execute(f"CREATE CONSTRAINT FOR (n:{label}) REQUIRE n.id IS UNIQUE", {})
+            execute(f"CREATE CONSTRAINT FOR (n:{label}) REQUIRE n.id IS UNIQUE", {})
         except Refused as error:
             if not str(error).startswith("504 "):  # After a timeout, the build goes on.
                 raise
         for _ in _polls("the uniqueness constraint"):
-            if ["ONLINE", [label]] in self.execute("SHOW INDEXES YIELD state, labelsOrTypes", {}):
+            if ["ONLINE", [label]] in execute("SHOW INDEXES YIELD state, labelsOrTypes", {}):
                 return
 
     def restart(self) -> float | None:
@@ -120,6 +122,22 @@ class Kotoba:
         for server in self._servers:
             server.close()
         self.cluster.close()
+
+
+class KotobaOverBolt(Kotoba):
+    """Statements go through the same driver as those of the peers."""
+
+    def __init__(self, folder: Path, servers: int, cache_bytes: int | None) -> None:
+        port = free_run(servers)
+        super().__init__(folder, servers, cache_bytes, bolt_port=port)
+        self._bolt = Bolt(f"{HOST}:{port}")
+
+    def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
+        return self._bolt.execute(text, parameters)
+
+    def close(self) -> None:
+        self._bolt.close()
+        super().close()
 
 
 def _import_rows(table: Table) -> Iterator[Sequence[object]]:

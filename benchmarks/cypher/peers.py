@@ -1,33 +1,114 @@
-"""The peers, each with one copy of the data: ``pip install ladybug arcadedb-embedded``."""
+"""The peers, each with one copy of the data. The servers among them sync each commit.
+
+Neo4j needs Maven and a JDK. For the others: ``pip install ladybug arcadedb-embedded``.
+"""
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import orjson
 
-from benchmarks.cypher.database import TIMEOUT_MS, Database, Http, Refused, Rows
+from benchmarks.command import say
+from benchmarks.cypher.database import TIMEOUT_MS, Bolt, Database, Http, Refused, Rows
 from benchmarks.cypher.shop import Table, write_csv
+from benchmarks.neo4j_server import neo4j_server
 from benchmarks.systems import DYING_WITH_US
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 
-__all__ = ["ArcadeDB", "installed_peers"]
+__all__ = ["ArcadeDB", "Neo4j", "installed_peers", "installed_servers", "warm_jvm"]
 
 _LADYBUG_TYPES: Final = {int: "INT64", float: "DOUBLE", str: "STRING"}
+_NEO4J_CONVERSIONS: Final = {int: "toInteger", float: "toFloat", str: "toString"}
+_JVM_WARM_UP_S: Final = 60.0
 _PASSWORD: Final = "benchmark-on-loopback"
 _START_S: Final = 120.0
 
 
+def installed_servers() -> dict[str, type[Neo4j | ArcadeDB]]:
+    """Return the peers that speak Bolt and can run on this machine, by name."""
+    servers: dict[str, type[Neo4j | ArcadeDB]] = {}
+    if shutil.which("mvn") and shutil.which("javac"):
+        servers["Neo4j"] = Neo4j
+    if find_spec(ArcadeDB.package):
+        servers["ArcadeDB"] = ArcadeDB
+    return servers
+
+
 def installed_peers() -> dict[str, Callable[[Path], Database]]:
-    """Return the constructor of each peer whose package is installed, by its name."""
-    return {peer.__name__: peer for peer in (Ladybug, ArcadeDB) if find_spec(peer.package)}
+    """Return the constructor of each peer that can run on this machine, by name."""
+    return {**installed_servers(), **({"Ladybug": Ladybug} if find_spec(Ladybug.package) else {})}
+
+
+def warm_jvm(database: Database, work: Callable[[], object]) -> None:
+    """Repeat ``work`` on a peer that runs on a JVM, so that its hot code is compiled."""
+    if isinstance(database, Neo4j | ArcadeDB):
+        say(f"warming up {type(database).__name__} for {_JVM_WARM_UP_S:.0f} s")
+        end = time.monotonic() + _JVM_WARM_UP_S
+        while time.monotonic() < end:
+            work()
+
+
+class Neo4j:
+    """Neo4j Community, with a heap and a page cache that hold the whole graph."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder.absolute()
+        self._stack = ExitStack()
+        settings = {"server.directories.import": self._folder}
+        server = self._stack.enter_context(neo4j_server(folder, settings=settings))
+        self.pid = server.pid
+        self.bolt = self._stack.enter_context(closing(Bolt(server.address)))
+
+    def load(self, tables: Sequence[Table]) -> None:
+        """Loading needs an index on each label. Only that of customers stays, as in Kotoba."""
+        for table in tables:
+            file = write_csv(self._folder / f"{table.name}.csv", table.rows)
+            self.execute(_load_statement(table), {"url": f"file:///{file.name}"})
+            if not table.ends:
+                self.constrain(table.name)
+        for table in tables:
+            if not table.ends and table.name != "Customer":
+                self.execute(f"DROP CONSTRAINT {table.name}", {})
+        self.execute("CALL db.prepareForReplanning()", {})
+
+    def constrain(self, label: str) -> None:
+        self.execute(f"CREATE CONSTRAINT {label} FOR (n:{label}) REQUIRE n.id IS UNIQUE", {})
+
+    def index(self, label: str, name: str) -> None:
+        self.execute(f"CREATE INDEX FOR (n:{label}) ON (n.{name})", {})
+        self.execute("CALL db.awaitIndexes()", {})
+
+    def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
+        return self.bolt.execute(text, parameters)
+
+    def close(self) -> None:
+        self._stack.close()
+
+
+def _load_statement(table: Table) -> str:
+    properties = ", ".join(
+        f"{name}: {_NEO4J_CONVERSIONS[kind]}(row[{column}])"
+        for column, (name, kind) in enumerate(table.properties.items(), start=len(table.ends))
+    )
+    write = f"CREATE (:{table.name} {{{properties}}})"
+    if table.ends:
+        source, target = table.ends
+        write = (
+            f"MATCH (a:{source} {{id: toInteger(row[0])}}) "
+            f"MATCH (b:{target} {{id: toInteger(row[1])}}) "
+            f"CREATE (a)-[:{table.name} {{{properties}}}]->(b)"
+        )
+    return f"LOAD CSV FROM $url AS row CALL (row) {{ {write} }} IN TRANSACTIONS OF 20000 ROWS"
 
 
 class Ladybug:
@@ -63,22 +144,19 @@ class Ladybug:
 
 
 class ArcadeDB:
-    """A native graph server, run on the JVM that its package includes, and queried over HTTP.
-
-    ``settings`` are Java properties, without the prefix ``arcadedb.``.
-    """
+    """A native graph server, run on the JVM that its package includes."""
 
     package = "arcadedb_embedded"
-    login = ("root", _PASSWORD)
 
-    def __init__(self, folder: Path, settings: Mapping[str, object] | None = None) -> None:
-        (port,) = free_ports(1)
+    def __init__(self, folder: Path) -> None:
+        port, bolt_port = free_ports(2)
+        self.bolt = Bolt(f"{HOST}:{bolt_port}", "shop", ("root", _PASSWORD))
         self._log = folder / "server.log"
         self._http = Http(
             f"{HOST}:{port}", f"Basic {b64encode(f'root:{_PASSWORD}'.encode()).decode()}"
         )
         with self._log.open("ab") as log:
-            command = self._command(folder, port, {"server.plugins": "", **(settings or {})})
+            command = self._command(folder, port, bolt_port)
             self._process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
         self.pid = self._process.pid
         try:
@@ -87,7 +165,7 @@ class ArcadeDB:
             self.close()
             raise
 
-    def _command(self, folder: Path, port: int, settings: Mapping[str, object]) -> list[str]:
+    def _command(self, folder: Path, port: int, bolt_port: int) -> list[str]:
         spec = find_spec(self.package)
         assert spec is not None
         home = Path(str(spec.origin)).parent
@@ -102,7 +180,10 @@ class ArcadeDB:
             "-Darcadedb.server.mode=production",
             f"-Darcadedb.server.rootPassword={_PASSWORD}",
             f"-Darcadedb.server.rootPath={folder}",
-            *(f"-Darcadedb.{name}={value}" for name, value in settings.items()),
+            "-Darcadedb.server.plugins=Bolt:com.arcadedb.bolt.BoltProtocolPlugin",
+            f"-Darcadedb.bolt.host={HOST}",
+            f"-Darcadedb.bolt.port={bolt_port}",
+            "-Darcadedb.txWalFlush=1",
             *("-classpath", str(home / "jars" / "*"), "com.arcadedb.server.ArcadeDBServer"),
         ]
 
@@ -120,23 +201,27 @@ class ArcadeDB:
     def load(self, tables: Sequence[Table]) -> None:
         self._http.post("/api/v1/server", {"command": "create database shop"})
         for table in tables:
-            self._run("sql", f"CREATE {'EDGE' if table.ends else 'VERTEX'} TYPE {table.name}", {})
-        self.index("Customer", "id", "LONG", "UNIQUE")
+            self._sql(f"CREATE {'EDGE' if table.ends else 'VERTEX'} TYPE {table.name}")
+        self.constrain("Customer")
         lines = b"\n".join(orjson.dumps(one) for table in tables for one in _records(table))
         self._http.request("POST", "/api/v1/batch/shop", lines, "application/x-ndjson")
 
-    def index(self, label: str, name: str, value_type: str, kind: str) -> None:
-        self._run("sql", f"CREATE PROPERTY {label}.{name} {value_type}", {})
-        self._run("sql", f"CREATE INDEX ON {label} ({name}) {kind}", {})
+    def constrain(self, label: str) -> None:
+        self._sql(f"CREATE PROPERTY {label}.id LONG")
+        self._sql(f"CREATE INDEX ON {label} (id) UNIQUE")
+
+    def index(self, label: str, name: str) -> None:
+        self._sql(f"CREATE PROPERTY {label}.{name} STRING")
+        self._sql(f"CREATE INDEX ON {label} ({name}) NOTUNIQUE")
 
     def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
-        return [[*record.values()] for record in self._run("opencypher", text, parameters)]
+        return self.bolt.execute(text, parameters)
 
-    def _run(self, language: str, text: str, parameters: Mapping[str, object]) -> Any:
-        request = {"language": language, "command": text, "params": parameters, "limit": -1}
-        return self._http.post("/api/v1/command/shop", request)["result"]
+    def _sql(self, text: str) -> None:
+        self._http.post("/api/v1/command/shop", {"language": "sql", "command": text})
 
     def close(self) -> None:
+        self.bolt.close()
         self._http.close()
         self._process.terminate()
         self._process.wait()

@@ -84,7 +84,7 @@ def _notes(results: Results, peers: Sequence[str]) -> Iterator[str]:
     ]
     yield from problems
     if not peers:
-        yield "No answers were compared. For peers: pip install ladybug arcadedb-embedded"
+        yield "No answers were compared. To compare with Neo4j, install Maven and a JDK."
     elif not problems:
         yield "The answers are equal."
 

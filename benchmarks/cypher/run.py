@@ -10,14 +10,15 @@ import math
 import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from benchmarks.cypher.database import Database, Rows
-from benchmarks.cypher.kotoba import Kotoba
+from benchmarks.cypher.database import Database, Refused, Rows
+from benchmarks.cypher.kotoba import KotobaOverBolt
+from benchmarks.cypher.peers import warm_jvm
 from benchmarks.cypher.shop import generate, sizes
 from benchmarks.cypher.statements import STATEMENTS, Statement
 
@@ -93,12 +94,14 @@ def run(
                 marker.touch()
             return database
 
-        cluster = partial(Kotoba, servers=plan.servers, cache_bytes=plan.cache_bytes)
+        cluster = partial(KotobaOverBolt, servers=plan.servers, cache_bytes=plan.cache_bytes)
         ours = loaded(f"{OURS}-{plan.servers}", cluster)
         say(f"restarting {OURS}, and waiting for its column cache")
         results = Results(ours.restart())
         others = {name: loaded(name, create) for name, create in peers.items()}
         tables.cache_clear()  # A million tuples would slow this process's garbage collector.
+        for database in others.values():
+            warm_jvm(database, partial(_run_briefly, plan.statements, customers, database))
         for number, statement in enumerate(plan.statements, start=1):
             say(f"{number}/{len(plan.statements)} {statement.kind}: {statement.name}")
             measure = partial(_measure, statement, plan.seconds, customers)
@@ -113,6 +116,14 @@ def run(
                 row[name].differs = not all(map(partial(are_equal, statement), expected, answers))
         results.cache = ours.cache_metrics()
         return results
+
+
+def _run_briefly(statements: Sequence[Statement], customers: int, database: Database) -> None:
+    for statement in statements:
+        end = time.monotonic() + 0.5
+        with suppress(Refused):  # the measurement reports it
+            while time.monotonic() < end:
+                database.execute(statement.text, statement.parameters(time.time_ns(), customers))
 
 
 def _measure(

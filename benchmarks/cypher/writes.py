@@ -17,7 +17,8 @@ from random import Random
 from typing import Final, NamedTuple
 
 from benchmarks.cypher.database import Database, Refused
-from benchmarks.cypher.kotoba import Kotoba
+from benchmarks.cypher.kotoba import Kotoba, KotobaOverBolt
+from benchmarks.cypher.peers import warm_jvm
 from benchmarks.cypher.run import OURS, Series
 from benchmarks.cypher.shop import generate, sizes
 
@@ -95,13 +96,15 @@ def run_writes(
     """Load the customers and their purchases into each database in turn, and measure it."""
     tables = [it for it in generate(plan.scale) if it.name in ("Customer", "Purchase", "PLACED")]
     counts, results = sizes(plan.scale), WriteResults(plan.rows)
-    ours = partial(Kotoba, servers=plan.servers, cache_bytes=plan.cache_bytes)
+    ours = partial(KotobaOverBolt, servers=plan.servers, cache_bytes=plan.cache_bytes)
     databases: dict[str, Callable[[Path], Database]] = {OURS: ours, **peers}
     for name, create in databases.items():
         say(f"loading {name}")
         (home := folder / name).mkdir()
         with closing(create(home)) as database:
             database.load(tables)
+            warm_up = _Writer(database, counts["Customer"])
+            warm_jvm(database, partial(warm_up.measure, plan.rows, 3, 0))
             writer = _Writer(database, counts["Customer"])
             say(f"batches of {plan.rows:,} rows")
             results.small[name] = writer.measure(plan.rows, plan.rounds, plan.rounds // 2)

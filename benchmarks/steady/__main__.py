@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from subprocess import CalledProcessError
 from threading import Event
@@ -16,12 +17,12 @@ from typing import Annotated, Final
 import typer
 
 from benchmarks.command import say, start
-from benchmarks.cypher.peers import installed_peers
+from benchmarks.cypher.peers import installed_servers, warm_jvm
 from benchmarks.cypher.shop import generate
-from benchmarks.steady.loads import LOADS, PORTABLE, REPORT
+from benchmarks.steady.loads import LOADS, PORTABLE, REPORT, rehearse
 from benchmarks.steady.probes import ERRORS, PROBES, Bench, Mode, Sample, failures, percentile
 from benchmarks.transactions.report import table
-from benchmarks.transactions.targets import Target, arcadedb, kotoba
+from benchmarks.transactions.targets import Target, kotoba, peer
 from kotoba_server.daemon.dev_cluster import ClusterFailed
 
 _NAMES: Final = ("share", *LOADS)
@@ -119,7 +120,7 @@ def main(
     baseline: Annotated[
         Path | None, typer.Option(metavar="FOLDER", help="The bin folder of another release.")
     ] = None,
-    peers: Annotated[bool, typer.Option(help="Measure ArcadeDB, if installed, over Bolt.")] = True,
+    peers: Annotated[bool, typer.Option(help="Measure Neo4j and ArcadeDB, over Bolt.")] = True,
 ) -> None:
     """Measure three servers, then the other databases. Exit with 1 if a request to ours fails."""
     chosen = {name.strip() for name in only.split(",")} - {""} or set(_NAMES)
@@ -128,7 +129,7 @@ def main(
     if baseline is not None and not (baseline / "python").exists():
         raise typer.BadParameter(f"{baseline} is not the bin folder of a virtual environment")
     releases = {"Kotoba": None, **({"Baseline": baseline} if baseline else {})}
-    has_peer = peers and mode is not Mode.HTTP and "ArcadeDB" in installed_peers()
+    servers = installed_servers() if peers and mode is not Mode.HTTP else {}
     results: dict[str, dict[str, Result]] = {
         load: {} for load in LOADS if load in {"idle", *chosen}
     }
@@ -137,7 +138,7 @@ def main(
     def started(name: str, folder: Path) -> AbstractContextManager[Target]:
         say(f"loading {name}")
         if name not in releases:
-            return arcadedb(folder, generate(scale))
+            return peer(servers[name], folder, generate(scale))
         return kotoba(
             folder,
             generate(scale),
@@ -147,12 +148,14 @@ def main(
             backup_targets=folder / "backups",
         )
 
-    for name in [*releases, *["ArcadeDB"] * has_peer]:
+    for name in [*releases, *servers]:
         with (
             tempfile.TemporaryDirectory(prefix="kotoba-bench-") as folder,
             started(name, Path(folder)) as target,
         ):
             bench = Bench(target, scale, mode)
+            if name in servers:
+                warm_jvm(target.database, partial(rehearse, bench))
             measure(bench, "reports", seconds / 2)  # fills the caches
             if name in releases and "share" in chosen:
                 shares.append(f"{name}: {report_share(bench, seconds)}")

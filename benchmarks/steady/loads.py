@@ -18,7 +18,7 @@ from benchmarks.steady.probes import Bench
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import why_unsettled
 
-__all__ = ["LOADS", "PORTABLE", "REPORT", "Load"]
+__all__ = ["LOADS", "PORTABLE", "REPORT", "Load", "rehearse"]
 
 _Probed = Callable[[], AbstractContextManager[None]]
 Load = Callable[[Bench, _Probed, float], None]
@@ -36,6 +36,15 @@ _BATCH: Final = (
 _LARGE_BATCH: Final = "UNWIND range(1, 5 * $Customer) AS n CREATE (:Visit {page: n, visitor: $n})"
 _ALGORITHM: Final = "CALL algo.louvain({}) YIELD communityId RETURN count(DISTINCT communityId)"
 _WAIT_S: Final = 600
+
+
+def rehearse(bench: Bench) -> None:
+    """Run the probes, a report and a batch, and leave the graph at its size."""
+    for _ in range(5):
+        bench.warm_up()
+    with bench.connect() as execute:
+        for text in (REPORT, _BATCH, "MATCH (v:Voucher) DETACH DELETE v"):
+            execute(text)
 
 
 def _wait(_bench: Bench, probed: _Probed, seconds: float) -> None:

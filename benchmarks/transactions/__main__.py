@@ -13,11 +13,11 @@ from typing import Annotated
 import typer
 
 from benchmarks.command import say, start
-from benchmarks.cypher.peers import installed_peers
+from benchmarks.cypher.peers import installed_servers
 from benchmarks.cypher.shop import Table, generate
 from benchmarks.transactions.report import faults, report
 from benchmarks.transactions.run import Plan, run
-from benchmarks.transactions.targets import Target, arcadedb, kotoba
+from benchmarks.transactions.targets import Target, kotoba, peer
 from benchmarks.transactions.workloads import WORKLOADS, Workload
 
 _Starter = Callable[[Path, Sequence[Table]], AbstractContextManager[Target]]
@@ -36,9 +36,9 @@ def main(
         Path | None,
         typer.Option(metavar="FOLDER", help="Also measure the release in this venv's bin folder."),
     ] = None,
-    peers: Annotated[bool, typer.Option(help="Measure ArcadeDB if it is installed.")] = True,
+    peers: Annotated[bool, typer.Option(help="Measure the peers that are installed.")] = True,
 ) -> None:
-    """Measure small transactions over Bolt in a local cluster, and in ArcadeDB if installed."""
+    """Measure small transactions over Bolt in a local cluster, and in Neo4j and ArcadeDB."""
     plan, counts = Plan(scale, clients, seconds, rounds, _chosen(only)), _counts(partitions)
     if baseline is not None and not (baseline / "python").exists():
         raise typer.BadParameter(f"{baseline} is not the bin folder of a virtual environment")
@@ -50,8 +50,8 @@ def main(
     if baseline is not None:
         old = partial(kotoba, servers=servers, partitions=counts[-1], bin_folder=baseline)
         starters["Baseline"] = old
-    if peers and "ArcadeDB" in installed_peers():
-        starters["ArcadeDB"] = arcadedb
+    if peers:
+        starters |= {name: partial(peer, server) for name, server in installed_servers().items()}
     logging.getLogger("neo4j").setLevel(logging.ERROR)  # it warns of every retry
     with ExitStack() as stack:
         results = run(plan, _start_all(starters, scale, stack), say)

@@ -5,13 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from random import Random
 from typing import Final
 
 import neo4j
 from neo4j.exceptions import DriverError, Neo4jError
 
+from benchmarks.cypher.peers import warm_jvm
 from benchmarks.cypher.shop import sizes
 from benchmarks.transactions.targets import Target
 from benchmarks.transactions.workloads import WORKLOADS, Transaction, Workload, draw_parameters
@@ -54,6 +56,8 @@ def run(plan: Plan, targets: Mapping[str, Target], say: Callable[[str], None]) -
     """The targets take turns, so that a change in the machine's speed affects them alike."""
     results: Results = {}
     seeds = Random(0)
+    for target in targets.values():
+        warm_jvm(target.database, partial(_run_briefly, plan, target))
     for number, workload in enumerate(plan.workloads, start=1):
         row = results[workload.name] = {name: [] for name in targets}
         for turn in range(plan.rounds + 1):
@@ -65,6 +69,11 @@ def run(plan: Plan, targets: Mapping[str, Target], say: Callable[[str], None]) -
                 if turn:
                     row[name].append(sample)
     return results
+
+
+def _run_briefly(plan: Plan, target: Target) -> None:
+    for workload in plan.workloads:
+        _measure(replace(plan, seconds=0.5), workload, target, time.time_ns())
 
 
 def _measure(plan: Plan, workload: Workload, target: Target, seed: int) -> Sample:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -12,12 +13,12 @@ import neo4j
 
 from benchmarks.cypher.database import Database
 from benchmarks.cypher.kotoba import Kotoba
-from benchmarks.cypher.peers import ArcadeDB
+from benchmarks.cypher.peers import ArcadeDB, Neo4j
 from benchmarks.cypher.shop import Table
 from benchmarks.usage import cpu_s, process_cpu_s
 from kotoba_server.daemon.dev_cluster import HOST, free_run
 
-__all__ = ["Target", "arcadedb", "kotoba"]
+__all__ = ["Target", "kotoba", "peer"]
 
 _KEYED: Final = ("Product", "Purchase")
 """The labels whose ``id`` is made unique, beside that of customers."""
@@ -67,22 +68,12 @@ def kotoba(
 
 
 @contextmanager
-def arcadedb(folder: Path, tables: Sequence[Table]) -> Iterator[Target]:
-    """Run one ArcadeDB server, which syncs its log at each commit."""
-    port = free_run(1)
-    settings = {
-        "server.plugins": "Bolt:com.arcadedb.bolt.BoltProtocolPlugin",
-        "bolt.host": HOST,
-        "bolt.port": port,
-        "txWalFlush": 1,
-    }
-    with closing(ArcadeDB(folder, settings)) as database:
+def peer(server: type[Neo4j | ArcadeDB], folder: Path, tables: Sequence[Table]) -> Iterator[Target]:
+    """Run one server of a peer, with the same data and indexes."""
+    with closing(server(folder)) as database:
         database.load(tables)
         for label in _KEYED:
-            database.index(label, "id", "LONG", "UNIQUE")
-        database.index("Category", "name", "STRING", "NOTUNIQUE")
-        address, login = f"{HOST}:{port}", database.login
-        with neo4j.GraphDatabase.driver(f"bolt://{address}", auth=login) as driver:
-            yield Target(
-                database, driver, "shop", lambda: process_cpu_s(database.pid), address, login
-            )
+            database.constrain(label)
+        database.index("Category", "name")
+        bolt, used_s = database.bolt, partial(process_cpu_s, database.pid)
+        yield Target(database, bolt.driver, bolt.database, used_s, bolt.address, bolt.login)
