@@ -117,7 +117,7 @@ class Schema:
             if status.violation:
                 return status.violation
             if status.twins:
-                first, second = map(cid_text, status.twins[0])
+                first, second = sorted(map(cid_text, status.twins[0]))
                 noun = "relationships" if current.for_relationships else "nodes"
                 return f"{noun} {first} and {second} have the same {' and '.join(current.unique)}"
             building = _as_index(current, status.state, status.population_percent)
