@@ -18,5 +18,5 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 def test_all_screenshots_are_taken(visitor: Visitor, cluster: LocalCluster, tmp_path: Path) -> None:
     shutil.copytree(standard_library() / "http", tmp_path / "library/http")
     photograph(visitor.open(), cluster, tmp_path / "library", tmp_path, written_s=0)
-    screenshots = {one.name for one in IMAGES.iterdir()} - {"growth.png"}  # a benchmark's chart
+    screenshots = {one.name for one in IMAGES.iterdir()} - {"soak.png"}  # a benchmark's chart
     assert {one.name for one in tmp_path.glob("*.png")} == screenshots
