@@ -25,7 +25,7 @@ function inJavaScript(schema, { path }) {
   if (path === "#/components/schemas/Bytes") {
     return ts.factory.createTypeReferenceNode("Uint8Array");
   }
-  return undefined;
+  return path === "#/components/schemas/NonFinite" ? number : undefined;
 }
 
 const types = await openapiTS(JSON.parse(readFileSync(document, "utf8")), {

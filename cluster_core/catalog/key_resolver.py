@@ -41,7 +41,7 @@ class KeyResolver:
             raise error_from_fields(index.fields())
         key = unique_key(index.id, [named.key[name] for name in names])
         if key is None:
-            raise invalid([{"where": "key", "why": "a key must not contain null"}])
+            raise invalid([{"where": "key", "why": "a key must not contain null or NaN"}])
         return key, index
 
     async def _ready(self, label: str, names: Sequence[str], deadline: float) -> IndexDefinition:

@@ -28,13 +28,13 @@ class IndexPart(NamedTuple):
     numbers: Postings = Postings()
     strings: Postings = Postings()
     others: Array = EMPTY
-    """The rows that lack the property, or have any other value than a number."""
+    """The rows that lack the property, or have NaN or any other value than a number."""
 
     def extended(self, rows: Array, tags: Array, data: Array) -> IndexPart:
         """Return a copy with more rows, given their entries in the property column."""
         is_float, is_string = tags == FLOAT, tags == STRING
-        is_number = is_float | (tags == INTEGER)
         keys = np.where(is_float, data.view(np.float64), data)
+        is_number = (is_float & ~np.isnan(keys)) | (tags == INTEGER)
         return IndexPart(
             self.numbers.extended(keys[is_number], rows[is_number]),
             self.strings.extended(data[is_string], rows[is_string]),

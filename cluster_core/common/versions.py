@@ -13,6 +13,9 @@ from cluster_core.errors import InvalidRequest
 COMPATIBILITY_LEVELS: Final = 10
 """The member list records a compatibility level, which an older leader would drop."""
 
+NON_FINITE_FLOATS: Final = 10
+"""NaN and infinity in blocks (``graph/model/value_gates.py``)."""
+
 VALIDATION_ROUNDS: Final = 9
 """Leaders validate read sets without a log entry, and queue the writers of an entity."""
 
@@ -70,7 +73,7 @@ SEARCH_INDEXES: Final = 8
 """Vector and full-text indexes."""
 
 POINTS: Final = 8
-"""Points in blocks and in messages (``graph/model/point_gate.py``)."""
+"""Points in blocks and in messages (``graph/model/value_gates.py``)."""
 
 CONSTRAINTS: Final = 8
 """Existence, type and key constraints, and uniqueness constraints on relationships."""

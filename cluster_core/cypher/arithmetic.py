@@ -15,6 +15,7 @@ from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
 from cluster_core.cypher.sizes import bounded, character_bytes, require_room
 from cluster_core.cypher.temporal.arithmetic import negated, scaled, shifted
 from cluster_core.cypher.values import Datum, kind_of
+from cluster_core.graph.model.non_finite import non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Duration, Temporal
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
@@ -177,7 +178,7 @@ def _time_text(time: re.Match[str]) -> str:
 def _float_text(value: float) -> str:
     """Format as Neo4j does: ``0.001`` and ``1234567.0``, but ``1.0E-4`` and ``1.2345678E7``."""
     if not math.isfinite(value):
-        return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
+        return non_finite_name(value)
     if not value or 1e-3 <= abs(value) < 1e7:
         return repr(value)
     digits = repr(abs(value)).partition("e")[0].replace(".", "").strip("0")

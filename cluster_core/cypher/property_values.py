@@ -9,10 +9,11 @@ from typing import Final
 
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.values import Datum, kind_of
+from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, Value, problem_of
 
-__all__ = ["are_short", "key_bytes", "lookup_key", "stored", "values_key"]
+__all__ = ["are_short", "equals_nothing", "key_bytes", "lookup_key", "stored", "values_key"]
 
 _SHORT_CHARACTERS: Final = 200
 _NUMBER_BYTES: Final = 8
@@ -21,7 +22,7 @@ _OWN_KEYS: Final = frozenset((int, str, float))
 
 
 def are_short(values: Iterable[Datum]) -> bool:
-    """Return True if all are nulls, booleans, storable numbers or short storable strings.
+    """Return True if all are nulls, booleans, finite numbers or short storable strings.
 
     Such values need no further validation, and their number bounds their size.
     """
@@ -36,6 +37,11 @@ def are_short(values: Iterable[Datum]) -> bool:
         elif not (value is None or kind is bool or (kind is float and isfinite(value))):
             return False
     return True
+
+
+def equals_nothing(value: Value) -> bool:
+    """Return True if ``value`` is or contains null or NaN, and so does not even equal itself."""
+    return value is None or (type(value) is list and None in value) or has_nan(value)
 
 
 def lookup_key(values: Sequence[Value]) -> Hashable:
@@ -63,11 +69,9 @@ def stored(value: Datum) -> Value:
         return value  # type: ignore[no-any-return]
     items = value if type(value) is list else [value]
     unfit = next(item for item in items if type(item) is list or problem_of(item))
-    what = str(unfit) if type(unfit) is float else str(kind_of(unfit))
-    message = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
-    if type(unfit) is float:  # Neo4j stores NaN and infinities, so its wording would mislead.
-        advice = "remove or replace it" if unfit is not value else "use null for a missing value"
-        raise type_error(f"{message}: floats must be finite, so {advice}", "InvalidPropertyType")
+    message = (
+        f"a property cannot hold {kind_of(unfit)!s}{' in a list' if unfit is not value else ''}"
+    )
     wording = "Property values can only be of primitive types or arrays thereof."
     if type(unfit) is dict:
         wording += f" Encountered: Map{{{', '.join(f'{key:.40}' for key in islice(unfit, 5))}}}."

@@ -435,7 +435,7 @@ class _InvalidWeight(Exception):
 def _weight_of(value: Value, edge: EntityId, source: EntityId) -> float:
     if value is None:
         return 1
-    if isinstance(value, bool) or not isinstance(value, int | float) or value < 0:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
         raise _InvalidWeight(edge, source)
     return value
 

@@ -27,6 +27,7 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from cluster_core.graph.indexes.definitions import IndexDefinition, properties_of
+from cluster_core.graph.model.ordering import NAN_KEY
 from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     Count,
@@ -163,7 +164,7 @@ def _tightness(ranges: tuple[Range, ...]) -> int:
     """Return 0 for ranges that span whole type families, which exclude almost nothing."""
     if all(map(is_single_value, ranges)):
         return _SINGLE_VALUES
-    inside = [len(bound) > 1 for one in ranges for bound in one]
+    inside = [len(bound) > 1 and bound != NAN_KEY for one in ranges for bound in one]
     return _CLOSED if all(inside) else _HALF_OPEN if any(inside) else 0
 
 

@@ -5,8 +5,9 @@ bytes, link, list, point, and each of the six temporal types:
 
 - A missing property counts as null. A stored property is never null.
 - ``eq`` and ``in`` compare within a family; values of different families are never equal.
+  Unlike in Cypher, null equals null, and NaN equals NaN.
 - ``ne`` holds if the property exists and is not equal, so ``ne`` null means "exists".
-- ``lt le gt ge`` hold only between two values of one family, and never for null.
+- ``lt le gt ge`` hold only between two values of one family, and never for null or NaN.
 - ``starts_with`` compares strings with strings and bytes with bytes.
 - ``contains`` finds a substring in a string or in bytes, or an element in a list.
 - ``exists`` takes true (the default) or false.

@@ -9,6 +9,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Mapping
 from functools import lru_cache
+from math import isnan
 from typing import Any, Final
 
 from cluster_core.graph.model.values import Link, Value, encode_message, message_decoder
@@ -87,7 +88,7 @@ def _compile_comparison(comparison: Comparison) -> Predicate:
 def _equals(name: str, value: Value) -> Predicate:
     if value is None or isinstance(value, bool):
         return lambda properties: properties.get(name) is value
-    if isinstance(value, int | float):
+    if isinstance(value, int | float) and not isnan(value):
 
         def same_number(properties: Mapping[str, Value]) -> bool:
             found = properties.get(name)

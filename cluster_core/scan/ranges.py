@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, cast
 
 from cluster_core.graph.indexes.definitions import VALUE_BYTES_MAX, value_key
-from cluster_core.graph.model.ordering import family_range, order_key
+from cluster_core.graph.model.ordering import NAN_KEY, family_range, order_key
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 from cluster_core.storage import keys
@@ -175,7 +175,8 @@ def _beginning(value: str | bytes) -> Bounds:
 def _ordered(op: str, value: Value) -> Bounds:
     """Bound a comparison within the family of ``value``. A truncated key is always included."""
     low, high = family_range(value)
-    key = value_key(value)
+    if (key := value_key(value)) == NAN_KEY:
+        return Bounds((), True)
     exact = len(key) < VALUE_BYTES_MAX
     if op in ("lt", "le"):
         end = key if op == "lt" and exact else keys.after(key)

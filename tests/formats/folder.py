@@ -15,6 +15,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from hashlib import sha256
+from math import inf, isfinite, nan
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -115,6 +116,8 @@ async def write_all(node: KotobaCluster) -> None:
     values: dict[str, Value] = {
         "born": 1815,
         "height": 1.65,
+        "weight": nan,
+        "limits": [-inf, 0.5, inf, nan],
         "famous": True,
         "seal": b"\0\xff",
         "nothing": [None],
@@ -130,6 +133,8 @@ async def write_all(node: KotobaCluster) -> None:
         edge = await node.execute_operation(CreateEdge("knows", ada, target))
     await node.execute_operation(DeleteEdge(edge.digest, ada))
     await node.execute_operation(DeleteNode(gone, detach=True))
+    for name in (nan, inf, -inf):  # indexed
+        await node.execute_operation(CreateNode(("Person",), {"name": name}))
     await ask_again(node)
     while any(index.state != "ready" for index in await node.indexes()):  # noqa: ASYNC110
         await asyncio.sleep(0.01)
@@ -240,8 +245,18 @@ async def _rows(node: KotobaCluster, query: Any) -> list[Any]:
 
 def as_text(found: dict[str, Any]) -> str:
     """Format the results with one line per row."""
-    encode = msgspec.json.Encoder(enc_hook=repr).encode
-    return "".join(f"{of}: {encode(row).decode()}\n" for of, rows in found.items() for row in rows)
+    encode = msgspec.json.encode
+    plain = _with_named_floats(msgspec.to_builtins(found, enc_hook=repr))
+    return "".join(f"{of}: {encode(row).decode()}\n" for of, rows in plain.items() for row in rows)
+
+
+def _with_named_floats(value: Any) -> Any:
+    """Replace NaN and infinities, which msgspec would write as null."""
+    if isinstance(value, dict):
+        return {name: _with_named_floats(item) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return list(map(_with_named_floats, value))
+    return f"float({value})" if isinstance(value, float) and not isfinite(value) else value
 
 
 def unpack(name: str, folder: Path) -> Path:

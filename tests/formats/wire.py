@@ -9,6 +9,7 @@ from __future__ import annotations
 import pkgutil
 from collections.abc import Iterator
 from importlib import import_module
+from math import inf, nan
 from pathlib import Path
 from typing import Final
 
@@ -105,6 +106,8 @@ def _rest() -> Iterator[tuple[str, bytes]]:
         yield f"later {name}", next_record(kind, digest, digest_of(block), T, block)
     yield "block with points", first_node_block([], {"at": POINTS}, NONCE)
     yield "order key of points", order_key(POINTS)
+    yield "block with non-finite floats", first_node_block([], {"x": [nan, inf, -inf]}, NONCE)
+    yield "order key of non-finite floats", order_key([nan, inf, -inf])
     yield "change", encode_change(Change("update_node", ADA, BOB, ("Person",), ("Guest",)))
     yield "command", encode_command(COMMAND)
     yield "intent", encode_intent(INTENT)

@@ -95,7 +95,8 @@ A distributed property-graph database. Every server of the cluster accepts every
 Errors are problem documents (RFC 9457) with a `code`. After 307 or 503 the request was not
 executed. Unknown fields and parameters are errors, and types are strict.
 
-Values: null, bool, int (64 bits), float (finite), string, lists of these, bytes as
+Values: null, bool, int (64 bits), float, string, lists of these, `NaN`, `Infinity` and `-Infinity`
+as `{"/": {"float": "NaN"}}`, bytes as
 `{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, dates, times and
 durations as `{"/": {"date": "1984-10-11"}}`, and points as
 `{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from copy import copy
-from math import isfinite, isnan
+from math import isfinite
 from typing import Any, Final, overload
 
 import msgspec
@@ -17,7 +17,7 @@ from kotoba_client.errors import Truncated
 from kotoba_client.models import CypherNotification, CypherStatistics, Edge, Node, PlanStep
 from kotoba_client.paths import Path
 from kotoba_client.previews import Preview
-from kotoba_client.values import value_from_json
+from kotoba_client.values import spell_non_finite, value_from_json
 
 __all__ = ["Path", "Table", "parameter_to_json", "row_from_json"]
 
@@ -144,17 +144,15 @@ def _from_json(value: Any) -> Any:
             return msgspec.convert(content, _OF_THE_GRAPH[kind])
         if kind == "map":
             return {"/": _from_json(content["/"])}
-        if kind == "float":
-            return float(content)
     return value_from_json(value)
 
 
 def parameter_to_json(value: Any) -> Any:
-    """Encode Cypher-only values (maps, non-finite floats). Others are encoded like properties."""
+    """Encode maps and non-finite floats. Other values are left to ``to_json``."""
     if value is None or type(value) in (str, int, bool):
         return value
     if isinstance(value, float) and not isfinite(value):
-        return {"/": {"float": "NaN" if isnan(value) else "Infinity" if value > 0 else "-Infinity"}}
+        return spell_non_finite(value)
     if isinstance(value, list | tuple):
         if {float}.issuperset(map(type, value)) and all(map(isfinite, value)):
             return list(value)

@@ -1,6 +1,6 @@
 """JSON encoding and decoding of property values.
 
-A value is None, a bool, a 64-bit int, a finite float, a str, bytes, a :class:`Link`, a
+A value is None, a bool, a 64-bit int, a float, a str, bytes, a :class:`Link`, a
 :class:`Temporal`, a :class:`Point`, or a list of these. Types that JSON lacks are encoded as
 objects with the key ``/``.
 """
@@ -14,6 +14,7 @@ import uuid
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence, Set
 from itertools import chain
+from math import isfinite
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -47,7 +48,7 @@ _ARRAY: Final = uuid.uuid4().hex
 def to_json(document: Any) -> bytes:
     """Encode ``document`` for the API. Accepts this package's types, mappings, lists and values.
 
-    Raises ValueError for a non-finite float and TypeError for an unsupported type.
+    Raises TypeError for an unsupported type.
     """
     arrays: list[bytes] = []
 
@@ -59,15 +60,30 @@ def to_json(document: Any) -> bytes:
 
     plain = msgspec.to_builtins(document, builtin_types=_LEFT_ALONE, enc_hook=set_arrays_aside)
     try:
-        text = json.dumps(
-            plain, default=_spelled, allow_nan=False, ensure_ascii=False, separators=(",", ":")
-        )
-    except ValueError as error:
-        raise ValueError("a property cannot be infinite, or a list with NaN") from error
+        text = _dumps(plain)
+    except ValueError:  # rare, so the document is searched only now
+        text = _dumps(spell_non_finite(plain))
     if not arrays:
         return text.encode()
     parts = text.encode().split(f'"{_ARRAY}"'.encode())
     return b"".join(chain.from_iterable(zip(parts, [*arrays, b""], strict=True)))
+
+
+def _dumps(plain: object) -> str:
+    return json.dumps(
+        plain, default=_spelled, allow_nan=False, ensure_ascii=False, separators=(",", ":")
+    )
+
+
+def spell_non_finite(plain: object) -> object:
+    """Replace NaN and infinities, at any depth, by their objects."""
+    if isinstance(plain, dict):
+        return {key: spell_non_finite(item) for key, item in plain.items()}
+    if isinstance(plain, list | tuple):
+        return list(map(spell_non_finite, plain))
+    if isinstance(plain, float) and not isfinite(plain):
+        return {"/": {"float": json.dumps(plain)}}
+    return plain
 
 
 def properties_from_json(properties: dict[str, Any]) -> dict[str, Any]:
@@ -88,6 +104,8 @@ def value_from_json(value: Any) -> Any:
             return Link(cid)
         case {"/": {"bytes": str(text)}}:
             return b64decode(text + "=" * (-len(text) % 4))
+        case {"/": {"float": str(name)}}:
+            return float(name)
         case {"/": {"point": dict(fields)}}:
             return Point(**fields)
         case {"/": dict(inner)} if len(inner) == 1 and next(iter(inner)) in KINDS:
@@ -116,7 +134,7 @@ def _spelled(value: object) -> object:
     if isinstance(value, Point):
         return {"/": {"point": value.to_dict()}}
     if (converted := to_python(value)) is not value:
-        return converted
+        return spell_non_finite(converted)
     raise _impossible(value)
 
 

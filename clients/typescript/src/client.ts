@@ -3,7 +3,7 @@
 import { type BulkOptions, newKey, type Outcome, writeMany } from "./bulk.js";
 import { Connection, type Parameters, type Patience, type Request } from "./connection.js";
 import type { CredentialOptions } from "./credentials.js";
-import { parameterOf, type Table, tableOf } from "./cypher.js";
+import { type Table, tableOf } from "./cypher.js";
 import { databasePath } from "./database-paths.js";
 import { type KotobaError, NotFound, Truncated } from "./errors.js";
 import { follow, type WebSocketClass } from "./events.js";
@@ -202,7 +202,7 @@ export class Client {
     parameters: Readonly<Record<string, unknown>> = {},
     options: WriteOptions = {},
   ): Promise<Table<Row>> {
-    const body = { statement, parameters: parameterOf({ ...parameters }), ...this.#reading };
+    const body = { statement, parameters: { ...parameters }, ...this.#reading };
     const request: Request = {
       ...writing("/v1/cypher", body, options),
       timeoutIn: "body",

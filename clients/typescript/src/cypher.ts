@@ -1,4 +1,4 @@
-/** Cypher result types and parameter encoding. */
+/** Cypher result types and their decoding. */
 
 import type { CypherAnswer, Edge, Node } from "./schema.js";
 
@@ -44,6 +44,8 @@ function valueOf(json: unknown): unknown {
     case "float":
       return Number(content);
     case "map":
+      // `fromJson` cannot see that a map which looks like a float was escaped.
+      if (typeof content === "number") return { "/": { float: String(content) } };
       return mapped(content as object, valueOf);
     case "path":
       for (const node of (content as Path).nodes) kinds.set(node, "node");
@@ -60,14 +62,6 @@ function valueOf(json: unknown): unknown {
 function known(part: object, kind: string): object {
   kinds.set(part, kind);
   return part;
-}
-
-/** Encodes non-finite numbers, which only Cypher has. Other values are encoded like properties. */
-export function parameterOf(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(parameterOf);
-  if (isMap(value)) return mapped(value, parameterOf);
-  const isFinite = typeof value !== "number" || Number.isFinite(value);
-  return isFinite ? value : { "/": { float: String(value) } };
 }
 
 function isMap(value: unknown): value is Record<string, unknown> {

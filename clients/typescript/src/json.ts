@@ -3,6 +3,7 @@
  *
  * - A 64-bit integer that a `number` cannot hold exactly is a `bigint`, in both directions.
  * - Bytes are a `Uint8Array`, encoded in the API as `{"/": {"bytes": "<base64>"}}`.
+ * - NaN and the infinities are a `number`, encoded in the API as `{"/": {"float": "NaN"}}`.
  */
 
 const MANY_DIGITS = /\d{16}/;
@@ -10,6 +11,8 @@ const MANY_DIGITS = /\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const LONG_INTEGER = /^-?\d{16,}$/;
 const BYTES = '{"/":{"bytes":';
+const FLOAT = '{"/":{"float":';
+const NON_FINITE: readonly unknown[] = ["NaN", "Infinity", "-Infinity"];
 
 /** Marker key used by {@link fromJson}. It cannot collide, because names never contain NUL. */
 const INTEGER = "\0";
@@ -17,7 +20,8 @@ const INTEGER = "\0";
 /** Parses a JSON response. */
 export function fromJson(text: string): unknown {
   const marked = MANY_DIGITS.test(text) ? text.replace(STRING_OR_NUMBER, markInteger) : text;
-  return marked === text && !text.includes(BYTES) ? JSON.parse(text) : JSON.parse(marked, restore);
+  const isPlain = marked === text && !text.includes(BYTES) && !text.includes(FLOAT);
+  return isPlain ? JSON.parse(text) : JSON.parse(marked, restore);
 }
 
 function markInteger(token: string): string {
@@ -30,7 +34,15 @@ function restore(_name: string, value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
   if (INTEGER in value) return BigInt(value[INTEGER] as string);
   if ("/" in value && isBase64(value["/"])) return bytesOf(value["/"].bytes);
+  if ("/" in value && isFloat(value["/"]) && Object.keys(value).length === 1) {
+    return Number(value["/"].float);
+  }
   return value;
+}
+
+function isFloat(value: unknown): value is { float: string } {
+  if (typeof value !== "object" || value === null || !("float" in value)) return false;
+  return NON_FINITE.includes(value.float) && Object.keys(value).length === 1;
 }
 
 function isBase64(value: unknown): value is { bytes: string } {
@@ -54,8 +66,8 @@ export class Written {
 /**
  * Serializes `value` as JSON, omitting undefined fields.
  *
- * Throws a RangeError for a non-finite number, and for an integer beyond 2^53, which may already
- * have lost precision. Pass such an integer as a `bigint`.
+ * Throws a RangeError for an integer beyond 2^53, which may already have lost precision. Pass
+ * such an integer as a `bigint`.
  */
 export function toJson(value: unknown): string {
   switch (typeof value) {
@@ -85,7 +97,7 @@ function objectText(value: object): string {
 }
 
 function numberText(value: number): string {
-  if (!Number.isFinite(value)) throw new RangeError(`${value} is not a supported value`);
+  if (!Number.isFinite(value)) return `${FLOAT}"${value}"}}`;
   if (!Number.isInteger(value) || Number.isSafeInteger(value)) return JSON.stringify(value);
   if (Math.abs(value) >= 2 ** 63) return value.toExponential(); // outside int64, so a float
   throw new RangeError(

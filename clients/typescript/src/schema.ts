@@ -3591,7 +3591,7 @@ export interface components {
             issues: components["schemas"]["Issue"][];
         };
         /**
-         * @description null, bool, 64-bit int, finite float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value `{"/": {"date": "1984-10-11"}}`, point `{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, or a list of these.
+         * @description null, bool, 64-bit int, float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value `{"/": {"date": "1984-10-11"}}`, point `{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, non-finite float `{"/": {"float": "NaN"}}`, or a list of these.
          * @example Alice
          */
         JsonValue: components["schemas"]["Scalar"] | components["schemas"]["Scalar"][];
@@ -4102,6 +4102,19 @@ export interface components {
              * @description Partitions that the server leads.
              */
             leads: number;
+        };
+        /**
+         * NonFinite
+         * @description A float that JSON lacks: `NaN`, `Infinity` or `-Infinity`.
+         */
+        NonFinite: number;
+        /** NonFiniteName */
+        NonFiniteName: {
+            /**
+             * Float
+             * @example NaN
+             */
+            float: string;
         };
         Operation: components["schemas"]["CreateNode"] | components["schemas"]["UpdateNode"] | components["schemas"]["DeleteNode"] | components["schemas"]["CreateEdge"] | components["schemas"]["UpdateEdge"] | components["schemas"]["DeleteEdge"] | components["schemas"]["MergeNode"] | components["schemas"]["MergeEdge"];
         /**
@@ -4972,7 +4985,7 @@ export interface components {
              */
             unreachable: string[];
         };
-        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | components["schemas"]["Point"] | null;
+        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | components["schemas"]["Point"] | components["schemas"]["NonFinite"] | null;
         /**
          * ScrapeTargets
          * @description A target group for Prometheus HTTP service discovery.
@@ -5701,6 +5714,8 @@ export type Negation = components['schemas']['Negation'];
 export type Node = components['schemas']['Node'];
 export type NodeKey = components['schemas']['NodeKey'];
 export type NodeLoad = components['schemas']['NodeLoad'];
+export type NonFinite = components['schemas']['NonFinite'];
+export type NonFiniteName = components['schemas']['NonFiniteName'];
 export type Operation = components['schemas']['Operation'];
 export type OperationAnswer = components['schemas']['OperationAnswer'];
 export type Operator = components['schemas']['Operator'];

@@ -26,6 +26,16 @@ test("rows have the names of their columns, and parts of the graph are told from
   assert.ok(isPath(p) && isNode(p.nodes[0]) && table.bound === null);
 });
 
+test("properties may be NaN or infinite, and maps that look like them stay maps", async () => {
+  const nan = typed("float", "NaN");
+  const stored = { ...node, properties: { map: nan, list: [typed("float", "-Infinity")] } };
+  const rows = [[typed("node", stored), typed("map", nan)]];
+  const { fetch } = cluster(ok({ columns: ["n", "map"], rows, bound: null }));
+  assert.deepEqual(await new Client("a:1", { fetch }).cypher("MATCH (n) RETURN n, $map"), [
+    { n: { ...node, properties: { map: NaN, list: [-Infinity] } }, map: nan },
+  ]);
+});
+
 test("a statement is sent again under the same key", async () => {
   const { fetch, asked } = cluster(lost, ok({ columns: [], rows: [] }));
   const parameters = { a: [-Infinity, 2n ** 60n], b: Uint8Array.of(0) };

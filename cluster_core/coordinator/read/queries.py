@@ -32,7 +32,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.model.entities import Edge
-from cluster_core.graph.model.point_gate import check_points
+from cluster_core.graph.model.value_gates import check_points
 from cluster_core.query.by_key import KeyedQuery, KeyLookup
 from cluster_core.query.execute import NO_KEY_LOOKUPS, GatherFactory, execute
 from cluster_core.replication.mode import Mode

@@ -13,7 +13,7 @@ from cluster_core.common.types import Timestamp, id_of
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.model.entities import Edge, Entity, Vertex
-from cluster_core.graph.model.point_gate import are_points_allowed
+from cluster_core.graph.model.value_gates import are_points_allowed
 from cluster_core.graph.model.values import encode_message, encode_within, message_decoder
 
 __all__ = [

@@ -42,7 +42,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
     dependency_groups,
     with_refs,
 )
-from cluster_core.graph.model.point_gate import check_points
+from cluster_core.graph.model.value_gates import check_storable
 from cluster_core.graph.requests.fingerprints import (
     batch_name,
     fingerprint_of_batch,
@@ -165,7 +165,7 @@ class Batches:
             one = operations[position]
             await time_slice.spend(work_of(one.operation))
             try:
-                check_points(one, self._router.cluster_version())
+                check_storable(one, self._router.cluster_version())
                 if isinstance(one, FindingOperation):
                     check_keyed_operation(one, self._limits)
                     finding.append((position, with_refs(one, known)))

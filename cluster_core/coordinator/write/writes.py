@@ -45,7 +45,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     check_keyed_operation,
 )
-from cluster_core.graph.model.point_gate import check_points
+from cluster_core.graph.model.value_gates import check_storable
 from cluster_core.graph.requests.fingerprints import (
     fingerprint,
 )
@@ -132,7 +132,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
-        check_points(operation, self._router.cluster_version())
+        check_storable(operation, self._router.cluster_version())
         tenant = self._enter(1)
         try:
             item: Item | None
@@ -173,7 +173,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one keyed operation. It is always forwarded, never redirected."""
         check_keyed_operation(asked, self._limits)
-        check_points(asked, self._router.cluster_version())
+        check_storable(asked, self._router.cluster_version())
         if idempotency_key is not None:
             try:
                 done = await self.transaction(
@@ -231,7 +231,7 @@ class Writes:
 
         Raises the error of the first failed operation, with its ``index``.
         """
-        check_points(operations, self._router.cluster_version())
+        check_storable(operations, self._router.cluster_version())
         tenant = self._enter(len(operations))
         try:
             result = await self._transactions.execute(

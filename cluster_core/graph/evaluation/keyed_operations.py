@@ -18,6 +18,7 @@ from cluster_core.common.types import Digest
 from cluster_core.errors import DependencyFailed
 from cluster_core.graph.evaluation.duplicate_edges import key_values
 from cluster_core.graph.model.blocks import encode_content
+from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.values import Problem, Value, invalid
 from cluster_core.graph.requests.operations import (
     CID_FIELDS,
@@ -170,6 +171,8 @@ def _check_key(node_key: NodeKey, where: str, problems: list[Problem]) -> None:
     for name, value in node_key.key.items():
         if value is None or (isinstance(value, list) and None in value):
             problems.append({"where": f"{where}.{name}", "why": "a key must not contain null"})
+        elif has_nan(value):
+            problems.append({"where": f"{where}.{name}", "why": "a key must not contain NaN"})
 
 
 def _contradictions(

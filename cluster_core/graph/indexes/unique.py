@@ -2,8 +2,8 @@
 
 A *unique index* covers a label and one or more properties. A vertex with the label and all of the
 properties has a *unique key*: the index id and the SHA-256 of the values' order keys. Thus 1 equals
-1.0 but not true, and long values with a common prefix stay distinct. A missing value, or a list
-that contains null, yields no key.
+1.0 but not true, and long values with a common prefix stay distinct. A missing value, NaN, or a
+list that contains null yields no key. As in Neo4j, a list that contains NaN has one.
 
 Each key has an entry whose value is the owning vertex. The entry is stored in the partition that
 the key hashes to, which is rarely the vertex's. A write that changes a vertex's keys is therefore a
@@ -26,7 +26,7 @@ from typing import Final, TypeVar
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, EntityId, Name
 from cluster_core.graph.indexes.definitions import IndexDefinition, Indexes, is_enforced, maintained
-from cluster_core.graph.model.ordering import order_key
+from cluster_core.graph.model.ordering import NAN_KEY, order_key
 from cluster_core.graph.model.values import Value, value_to_json
 
 __all__ = [
@@ -108,13 +108,15 @@ def replacing(old: Mapping[str, _T], labels: Iterable[str], new: Mapping[str, _T
 
 def unique_key(index: int, values: Iterable[Value]) -> UniqueKey | None:
     """Return the key for ``values``, given in the index's property order, or None if one is
-    null.
+    null or NaN.
     """
     hashed = name = index.to_bytes(_INDEX_BYTES, "big")
     for value in values:
         if value is None or (type(value) is list and None in value):
             return None
-        hashed += order_key(value)
+        if (part := order_key(value)) == NAN_KEY:
+            return None
+        hashed += part
     return name + sha256(hashed).digest()
 
 
@@ -142,7 +144,7 @@ def describe_key(names: Collection[str], values: Mapping[str, Value] | None = No
 
 
 def _literal(value: Value) -> str:
-    text = repr(value) if type(value) is str else json.dumps(value_to_json(value))
+    text = repr(value) if type(value) is str else json.dumps(value, default=value_to_json)
     return text if len(text) <= _LITERAL_MAX else f"{text[:_LITERAL_MAX]}…"
 
 

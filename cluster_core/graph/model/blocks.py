@@ -14,8 +14,8 @@ cbor2 encodes and decodes a block in 3 to 5 µs. Its numbers, strings and lists 
 except that -0.0 must become 0.0 so that equal numbers have equal bytes. This module also orders map
 keys and encodes links. Links are a distinct type: user bytes that happen to parse as a CID stay
 bytes, so a link cannot be forged. A temporal value is a map from its type to its text, ``{"date":
-"1984-10-11"}``, and a point is ``{"point": [SRID, x, y]}``, with ``z`` in three dimensions. No
-other value is a map.
+"1984-10-11"}``, and a point is ``{"point": [SRID, x, y]}``, with ``z`` in three dimensions.
+DAG-CBOR forbids NaN and infinities, so they are maps too: ``{"float": "NaN"}``. No other value is.
 
 Every creation needs a first block, so these are concatenated from constant pieces. If the
 properties are only strings, numbers, booleans and lists of floats, libipld produces the same bytes
@@ -30,6 +30,7 @@ from contextlib import suppress
 from functools import lru_cache
 from hashlib import sha256
 from itertools import repeat
+from math import isfinite
 from operator import add
 from struct import Struct
 from types import NoneType
@@ -42,6 +43,7 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest
 from cluster_core.graph.model.cid import PREFIX
 from cluster_core.graph.model.float_lists import is_float_list
+from cluster_core.graph.model.non_finite import NON_FINITE, has_non_finite, non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Temporal, from_stored_text
 from cluster_core.graph.model.values import Link, Value
@@ -62,7 +64,7 @@ __all__ = [
     "first_node_block",
     "link_of",
     "linked_digest",
-    "may_hold_point",
+    "may_hold_gated_value",
     "next_block",
     "next_edge_block",
     "next_node_block",
@@ -185,12 +187,12 @@ def encode_properties(properties: dict[str, Value]) -> bytes:
         try:
             return encode_dag_cbor(properties)
         except ValueError:
-            pass  # validation reports invalid values
+            pass  # NaN or an infinity, or an invalid value, which validation reports
     return encode_content(present(properties))
 
 
 def _is_canonical(value: Any) -> bool:
-    """Return True if libipld encodes ``value`` as a block stores it. A zero may be -0.0."""
+    """Return True if libipld encodes ``value`` as a block does, or raises. A zero may be -0.0."""
     if type(value) is list:
         return is_float_list(value) and all(value)
     return type(value) in _SIMPLE or (type(value) is float and value != 0)
@@ -292,14 +294,16 @@ def _ordered(content: Any) -> Any:
             ordered[name] = _ordered(item) if type(item) in _CHANGED else item
         return ordered
     if type(content) is list:
-        if is_float_list(content):
+        if is_float_list(content) and isfinite(sum(content)):
             return content if all(content) else list(map(add, content, repeat(0.0)))
         # Long lists usually hold only numbers, so check the whole list at once.
-        if 0.0 in content or not _NESTED.isdisjoint(map(type, content)):
+        kinds = set(map(type, content))
+        has_odd_float = float in kinds and (0.0 in content or has_non_finite(content))
+        if has_odd_float or not _NESTED.isdisjoint(kinds):
             return [_ordered(item) if type(item) in _CHANGED else item for item in content]
         return content
-    if type(content) is float:
-        return content + 0.0  # turns -0.0 into 0.0 and changes nothing else
+    if type(content) is float:  # the addition turns -0.0 into 0.0 and changes nothing else
+        return content + 0.0 if isfinite(content) else {"float": non_finite_name(content)}
     if type(content) is Link:
         return CBORTag(LINK_TAG, b"\0" + content.cid)
     if type(content) is Point:
@@ -361,22 +365,24 @@ def decode_all_properties(
 _ARRAY: Final = 0x80
 _LINK_START: Final = bytes((0xD8, LINK_TAG))
 _ONE_KEY: Final = 0xA1
-_may_be_typed: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration|point)").search
+_may_be_typed: Final = re.compile(
+    rb"\xa1[\x64-\x6d](?:date|time|local|duration|point|float)"
+).search
 """Searching the bytes takes under a microsecond, far less than inspecting every list item."""
 
 
 def typed_values_max(encoded: bytes) -> int:
-    """Return an upper bound on the temporal values and points in ``encoded``."""
+    """Return an upper bound on the values that are maps in ``encoded``."""
     return encoded.count(_ONE_KEY) if _ONE_KEY in encoded and _may_be_typed(encoded) else 0
 
 
-def may_hold_point(block: bytes) -> bool:
-    """Return False if ``block`` has no point. Only decoding shows that it has one."""
-    return b"\xa1\x65point" in block
+def may_hold_gated_value(block: bytes) -> bool:
+    """Return False if ``block`` has no point, NaN or infinity. Only decoding proves one."""
+    return b"\xa1\x65point" in block or b"\xa1\x65float" in block
 
 
 def _read_typed(properties: dict[str, Any]) -> None:
-    """Replace the maps among ``properties`` by temporal values and points."""
+    """Replace the maps among ``properties`` by the values that they stand for."""
     for name, value in properties.items():
         if type(value) is dict:
             properties[name] = _typed(value)
@@ -384,8 +390,10 @@ def _read_typed(properties: dict[str, Any]) -> None:
             properties[name] = [_typed(item) if type(item) is dict else item for item in value]
 
 
-def _typed(written: dict[str, Any]) -> Temporal | Point:
+def _typed(written: dict[str, Any]) -> Temporal | Point | float:
     name, content = next(iter(written.items()))
+    if name == "float" and len(written) == 1:
+        return NON_FINITE[content]
     if name != "point":
         return from_stored_text(name, content)
     point = Point(*content)

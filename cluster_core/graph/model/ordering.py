@@ -3,11 +3,12 @@
 null < bool < number < string < bytes < link < list < datetime < localdatetime < date < time <
 localtime < duration < point. Keys are prefix-free, so they can be concatenated, and the complement
 of a key sorts in reverse. Equal keys mean equal values in the sense of ``eq``: 1 equals 1.0 but not
-true.
+true. Every NaN has the same key, which follows infinity.
 """
 
 from __future__ import annotations
 
+from math import isnan
 from struct import Struct
 from typing import Final
 
@@ -15,7 +16,7 @@ from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
 from cluster_core.graph.model.values import Link, Value
 
-__all__ = ["family_range", "order_key"]
+__all__ = ["NAN_KEY", "family_range", "order_key"]
 
 _F64: Final = Struct(">d").pack
 _U16: Final = Struct(">H").pack
@@ -43,6 +44,8 @@ _TEMPORAL: Final = {
 }
 _POINT: Final = b"\x0f"
 
+NAN_KEY: Final = _NUMBER + b"\xff\xf8" + bytes(6) + _U16(_RESIDUE_ZERO)
+
 
 def order_key(value: Value) -> bytes:
     """Return bytes that sort as ``value`` does."""
@@ -55,7 +58,7 @@ def order_key(value: Value) -> bytes:
     if isinstance(value, bool):
         return _TRUE if value else _FALSE
     if isinstance(value, int | float):
-        return _NUMBER + _number(value)
+        return NAN_KEY if isnan(value) else _NUMBER + _number(value)
     if isinstance(value, Link):
         return _LINK + _terminated(value.cid)
     if isinstance(value, bytes):
@@ -95,8 +98,10 @@ def _terminated(raw: bytes) -> bytes:
 
 
 def family_range(value: Value) -> tuple[bytes, bytes]:
-    """Return the half-open key range of all values in the type family of ``value``."""
+    """Return the half-open key range of the type family of ``value``, without NaN."""
     if isinstance(value, bool):
         return _FALSE, _NUMBER
+    if isinstance(value, int | float):
+        return _NUMBER, NAN_KEY
     tag = order_key(value)[0]
     return bytes((tag,)), bytes((tag + 1,))

@@ -1,11 +1,11 @@
 """Property values: their types, validation, JSON form and wire encoding.
 
-A value is null, a bool, a 64-bit signed int, a finite float, a string, bytes, a link, a temporal
+A value is null, a bool, a 64-bit signed int, a float, a string, bytes, a link, a temporal
 value, a point, or a list of these. Lists do not nest. In JSON, bytes and links follow DAG-JSON, and
-temporal values and points use the same style::
+temporal values, points and non-finite floats use the same style::
 
     {"/": {"bytes": "<base64, no padding>"}}      {"/": "<cid>"}      {"/": {"date": "1984-10-11"}}
-    {"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}
+    {"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}      {"/": {"float": "NaN"}}
 
 Servers exchange values as msgpack. Links, temporal values and points are extension types, so they
 are never confused with bytes. Python treats ``1``, ``1.0`` and ``True`` as equal, so compare
@@ -25,6 +25,7 @@ import msgspec
 
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import any_cid_text, is_cid, parse_any_cid
+from cluster_core.graph.model.non_finite import NON_FINITE, has_non_finite, non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Temporal, from_stored_text, from_text
 
@@ -46,6 +47,7 @@ __all__ = [
     "invalid",
     "message_decoder",
     "problem_of",
+    "problem_of_json",
     "problem_of_text",
     "properties_from_json",
     "properties_to_json",
@@ -146,7 +148,7 @@ def problem_of(value: object) -> str | None:
 
 
 def are_simple(properties: dict[str, Any]) -> bool:
-    """Return True if all are valid strings, numbers or booleans, which need no JSON conversion."""
+    """Return True if all are valid strings, finite numbers or booleans, which JSON has too."""
     for value in properties.values():
         kind = type(value)
         if kind is int:
@@ -163,11 +165,11 @@ def are_simple(properties: dict[str, Any]) -> bool:
 def are_all_scalar(values: list[Any]) -> bool:
     """Like :func:`are_simple` for a list of values, with a fast path if all strings are ASCII."""
     are_scalars = set(map(type, values)) <= {str, int, float, bool}
-    return are_scalars and (are_plain(values) or not any(map(problem_of, values)))
+    return are_scalars and (are_plain(values) or not any(map(problem_of_json, values)))
 
 
 def are_plain(items: list[Any]) -> bool:
-    """Return True if all ``items`` are valid common scalars.
+    """Return True if all ``items`` are valid common scalars, and the floats are finite.
 
     Checking each type in bulk is ten times faster than checking each item, and lists are long.
     """
@@ -187,10 +189,6 @@ def _problem_of_item(item: object) -> str | None:
 
 def _problem_of_int(value: int) -> str | None:
     return None if INT_MIN <= value <= INT_MAX else "an int outside of 64 bits"
-
-
-def _problem_of_float(value: float) -> str | None:
-    return None if isfinite(value) else "a float that is not finite"
 
 
 def problem_of_text(value: str) -> str | None:
@@ -234,7 +232,7 @@ _CHECKS: Final[dict[type, Callable[[Any], str | None]]] = {
     bool: _no_problem,
     bytes: _no_problem,
     int: _problem_of_int,
-    float: _problem_of_float,
+    float: _no_problem,
     str: problem_of_text,
     Link: _problem_of_link,
     Point: _no_problem,
@@ -243,6 +241,15 @@ _CHECKS: Final[dict[type, Callable[[Any], str | None]]] = {
 
 
 # JSON
+
+
+def problem_of_json(scalar: object) -> str | None:
+    """Like :func:`problem_of` for a parsed scalar. Lenient parsers accept ``NaN`` and ``1e999``."""
+    if type(scalar) is not float:
+        return _problem_of_item(scalar) if type(scalar) is list else problem_of(scalar)
+    if isfinite(scalar):
+        return None
+    return f'a float that is not finite; write {{"/": {{"float": "{non_finite_name(scalar)}"}}}}'
 
 
 def value_from_json(document: object, where: str = "") -> Value:
@@ -254,7 +261,7 @@ def value_from_json(document: object, where: str = "") -> Value:
         return document if are_plain(document) else _items_from_json(document, where)
     if type(document) is dict:
         return _from_object(document, where)
-    why = problem_of(document)
+    why = problem_of_json(document)
     if why is not None:
         raise invalid([{"where": where, "why": why}])
     return document  # type: ignore[return-value]  # the check above is by type
@@ -266,7 +273,7 @@ def _items_from_json(items: list[Any], where: str) -> list[Scalar]:
         if type(item) is dict:
             scalars.append(_from_object(item, f"{where}.{index}"))
             continue
-        why = _problem_of_item(item)
+        why = problem_of_json(item)
         if why is not None:
             raise invalid([{"where": f"{where}.{index}", "why": why}])
         scalars.append(item)
@@ -289,7 +296,7 @@ def properties_from_json(document: object, where: str = "properties") -> dict[st
     return properties
 
 
-def _from_object(document: dict[str, Any], where: str) -> bytes | Link | Temporal | Point:
+def _from_object(document: dict[str, Any], where: str) -> Scalar:
     inner = document.get("/")
     if len(document) == 1 and isinstance(inner, str):
         return Link(parse_any_cid(inner, where))
@@ -301,8 +308,11 @@ def _from_object(document: dict[str, Any], where: str) -> bytes | Link | Tempora
             return _temporal_from_text(name, text, where)
         if name == "point":
             return _point_from_json(text, where)
+        if name == "float" and isinstance(text, str) and text in NON_FINITE:
+            return NON_FINITE[text]
     why = (
         'an object must be {"/": {"bytes": "<base64>"}}, {"/": "<cid>"}, '
+        '{"/": {"float": "NaN"}} (or "Infinity" or "-Infinity"), '
         'a temporal value like {"/": {"date": "1984-10-11"}}, '
         'or a point like {"/": {"point": {"srid": 7203, "x": 1, "y": 2}}}'
     )
@@ -338,6 +348,8 @@ def _bytes_from_text(text: str, where: str) -> bytes:
 
 def value_to_json(value: Value) -> Any:
     """Convert ``value`` to a JSON document: the inverse of :func:`value_from_json`."""
+    if type(value) is float:
+        return value if isfinite(value) else {"/": {"float": non_finite_name(value)}}
     kind = type(value)
     if kind is bytes:
         return {"/": {"bytes": _base64(value)}}  # type: ignore[arg-type]
@@ -347,8 +359,10 @@ def value_to_json(value: Value) -> Any:
         return {"/": {value.name: str(value)}}
     if isinstance(value, Point):
         return {"/": {"point": value.to_map()}}
-    if isinstance(value, list) and not _SPELLED.isdisjoint(map(type, value)):
-        return [value_to_json(item) for item in value]
+    if isinstance(value, list):
+        kinds = set(map(type, value))
+        if not _SPELLED.isdisjoint(kinds) or (float in kinds and has_non_finite(value)):
+            return [value_to_json(item) for item in value]
     return value
 
 

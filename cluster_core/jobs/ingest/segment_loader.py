@@ -23,7 +23,7 @@ from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs
 from cluster_core.graph.model.blocks import NONCE_BYTES
-from cluster_core.graph.model.point_gate import check_blocks_for_points
+from cluster_core.graph.model.value_gates import check_storable_blocks
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -205,5 +205,5 @@ class SegmentLoader:
             if not are_ours:
                 require_dag_cbor(row)
         blocks = chain(firsts.blocks, (row.block for row in others))
-        check_blocks_for_points(blocks, self._ingest.cluster_version())
+        check_storable_blocks(blocks, self._ingest.cluster_version())
         return [*packing.pairs, PairBatch.of(pairs)]

@@ -20,7 +20,7 @@ from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.errors import Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, target_of
-from cluster_core.graph.model.point_gate import check_blocks_for_points
+from cluster_core.graph.model.value_gates import check_storable_blocks
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
 from cluster_core.jobs.standby.partitions import StandbyPartitions
@@ -144,7 +144,7 @@ class WindowPuller:
             async for row in in_turns(page.rows):
                 loads.add_row(row, self._limits)
             blocks = (row.block for row in page.rows)
-            check_blocks_for_points(blocks, self._partitions.cluster_version())
+            check_storable_blocks(blocks, self._partitions.cluster_version())
             if loads.size >= HELD_BYTES_MAX:
                 indexes |= await self._partitions.take(window, loads)
                 loads = Loads(window, self._partitions.partitions)

@@ -292,15 +292,10 @@ async def test_a_timeout_after_a_committed_batch_does_not_claim_a_rollback(sessi
     assert "not known" not in raised.value.message
 
 
-@pytest.mark.parametrize(
-    ("value", "message"),
-    [
-        (float("nan"), "nan: floats must be finite, so use null"),
-        ([1.0, float("inf")], "inf in a list: floats must be finite, so remove"),
-    ],
-)
-async def test_a_float_that_is_not_finite_is_refused_with_advice(session, value, message):
-    with pytest.raises(Neo4jError) as caught:
-        await (await session.run("CREATE ({a: $value})", value=value)).consume()
-    assert caught.value.code == "Neo.ClientError.Statement.TypeError"
-    assert caught.value.message.startswith(f"a property cannot hold {message}")
+async def test_nan_is_stored_but_not_merged(session):
+    value = [float("nan"), float("-inf")]
+    result = await session.run("CREATE (n {a: $value[0], b: $value}) RETURN n", value=value)
+    assert repr(dict((await result.single())["n"])) == "{'a': nan, 'b': [nan, -inf]}"
+    with pytest.raises(Neo4jError, match="NaN") as caught:
+        await (await session.run("MERGE ({a: $value[0]})", value=value)).consume()
+    assert caught.value.code == "Neo.ClientError.Statement.SemanticError"

@@ -40,7 +40,7 @@ CREATE (a:Person:`odd ``label`` \u0060 é` {
     mean: datetime('1880-01-01T00:00:00[Europe/Berlin]'),
     duration: duration('P1M-2DT-3.000000004S'), flat: point({x: 1, y: 2}),
     places: [point({longitude: 1, latitude: 2, height: 3})], dates: [date('2020-02-29')],
-    floats: [0.1, 2.0], texts: ['a', '']
+    floats: [0.1, 2.0], texts: ['a', ''], gap: NaN, limits: [-Infinity, NaN, Infinity]
 }), (b), (c:Person {id: 1}),
 (a)-[:`odd type` {at: datetime('2020-01-01T00:00Z')}]->(a),
 (a)-[:KNOWS]->(b), (a)-[:KNOWS]->(b), (b)-[:KNOWS {since: 1}]->(c)
@@ -314,7 +314,7 @@ def test_failed_rows_and_constraints_are_listed(source, target, copy):
 
 def test_values_that_cannot_be_stored_are_listed(source, target, copy, monkeypatch):
     source.cypher("CREATE (:A), (:A)")
-    sent = {"kept": 1, "score": float("nan"), "none": None}
+    sent = {"kept": 1, "score": [[1]], "none": None}
     node = snapshot._Rows.node
     monkeypatch.setattr(snapshot._Rows, "node", lambda rows, n, *_: node(rows, n, ["A"], sent))
     code, said = copy()

@@ -7,6 +7,7 @@ import csv
 import errno
 import json
 import os
+from math import inf, nan
 
 import httpx
 import networkx as nx
@@ -37,6 +38,7 @@ VALUES = [
     Temporal("datetime", "2020-01-02T03:04Z"),
     Temporal("datetime", "2020-01-02T03:04+01:00[Europe/Berlin]"),
     Temporal("duration", "P1M2DT3S"),
+    *(nan, inf, -inf, [1.0, nan], [inf, -inf, 1.0], [-inf]),
 ]
 NAMES = [
     "=x",
@@ -165,7 +167,10 @@ async def test_a_result_in_parquet_equals_the_clients_table(address, tmp_path):
     statement = "MATCH p = (a)-[r*0..1]->(b) RETURN p, a, r, b.p0 ORDER BY length(p), id(a)"
     assert await kotoba(address, "cypher", statement, "-o", f"{tmp_path}/r.parquet") == 0
     async with AsyncClient(address) as db:
-        assert pq.read_table(tmp_path / "r.parquet").equals((await db.cypher(statement)).to_arrow())
+        expected = (await db.cypher(statement)).to_arrow()
+    found = pq.read_table(tmp_path / "r.parquet")
+    assert found.schema == expected.schema
+    assert repr(found.to_pylist()) == repr(expected.to_pylist())  # NaN is not equal to itself
 
 
 async def test_a_failed_statement_leaves_no_file(address, tmp_path, monkeypatch):

@@ -92,9 +92,12 @@ def test_the_datetimes_of_bolt_4_and_vectors_are_converted():
     assert json_of(Vector([0.5, 2.0], "f32")) == [0.5, 2.0]
 
 
-@pytest.mark.parametrize(
-    "value", [float("nan"), [1.0, float("inf")], {"a": 1}, [[1]], [DECODERS[b"i"](0, 0, "No/Zone")]]
-)
+def test_non_finite_floats_are_copied():
+    assert json_of(float("nan")) == {"/": {"float": "NaN"}}
+    assert json_of([1.0, float("-inf")]) == [1.0, {"/": {"float": "-Infinity"}}]
+
+
+@pytest.mark.parametrize("value", [{"a": 1}, [[1]], [DECODERS[b"i"](0, 0, "No/Zone")]])
 def test_a_value_that_no_property_can_hold_is_marked(value):
     assert type(json_of(value)) is Unstorable
 

@@ -89,12 +89,15 @@ def test_a_negative_duration_converts_back_without_the_database() -> None:
     assert Temporal.of(length).to_native() == length
 
 
-@pytest.mark.parametrize(
-    "value", [np.complex64(1), np.clongdouble(1), np.array([NAN]), pd.Period("2020"), np.inf]
-)
+@pytest.mark.parametrize("value", [np.complex64(1), np.clongdouble(1), pd.Period("2020")])
 def test_a_value_that_cannot_be_stored_is_refused(value) -> None:
     with pytest.raises((TypeError, ValueError)):
         to_json(CreateNode("A", {"x": value}))
+
+
+def test_infinities_and_lists_with_nan_are_stored() -> None:
+    given = [np.inf, np.float32("-inf"), np.array([NAN, 1]), (NAN, Decimal("NaN"))]
+    assert repr(list(map(stored, given))) == "[inf, -inf, [nan, 1.0], [nan, nan]]"
 
 
 def test_several_float_arrays_keep_their_places() -> None:

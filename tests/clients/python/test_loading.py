@@ -95,7 +95,7 @@ def test_a_misspelled_column_is_refused_before_any_write(db, label) -> None:
 
 
 def test_a_bad_value_fails_only_its_row(db, label) -> None:
-    frame = pd.DataFrame({"x": [1, 2**64, np.inf, object(), "\ud800", "x" * (9 << 20), 2]})
+    frame = pd.DataFrame({"x": [1, 2**64, 1j, object(), "\ud800", "x" * (9 << 20), 2]})
     assert list(failures(db.load_nodes, frame, label)) == [1, 2, 3, 4, 5]
     assert db.find_nodes(label).count() == 2
 

@@ -15,6 +15,7 @@ from kotoba_client.values import Value, properties_from_json, to_json, value_fro
 
 VALUES: dict[str, Value] = {
     "none": None,
+    "infinite": float("-inf"),
     "bytes": b"\x00\xff",
     "date": Temporal("date", "1984-10-11"),
     "link": Link("bafy"),
@@ -31,7 +32,7 @@ def test_bytes_and_links_are_written_as_dag_json() -> None:
     assert to_json([b"\x00\xff", Link("bafy")]) == b'[{"/":{"bytes":"AP8"}},{"/":"bafy"}]'
 
 
-@pytest.mark.parametrize("value", [float("nan"), float("inf"), Decimal(2**64 + 1), object()])
+@pytest.mark.parametrize("value", [Decimal(2**64 + 1), object()])
 def test_an_unsupported_property_value_is_refused_before_it_is_sent(value: object) -> None:
     with pytest.raises((ValueError, TypeError)):
         to_json({"value": value})

@@ -66,7 +66,7 @@ scalars: st.SearchStrategy[Scalar] = st.one_of(
     st.none(),
     st.booleans(),
     st.integers(INT_MIN, INT_MAX),
-    st.floats(allow_nan=False, allow_infinity=False),
+    st.floats(allow_nan=False),
     texts,
     st.binary(max_size=40),
     links.map(bytes),  # bytes that parse as a CID, and must stay bytes

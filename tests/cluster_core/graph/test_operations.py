@@ -80,7 +80,7 @@ def test_generated_operations_pass_validation(operation: Operation) -> None:
         (CreateNode((), {"\0": 1}), "properties"),
         (CreateNode((), {"123456789": 1}), "properties"),
         (CreateNode((), {"a": 1, "b": 1, "c": 1, "d": 1}), "properties"),
-        (CreateNode((), {"x": float("nan")}), "properties.x"),
+        (CreateNode((), {"x": 1 << 63}), "properties.x"),
         (CreateNode((), {"x": Link(b"")}), "properties.x"),
         (UpdateNode(b"short"), "cid"),
         (UpdateNode(A, {}, ("",)), "labels.0"),

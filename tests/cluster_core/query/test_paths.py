@@ -126,6 +126,11 @@ async def test_a_length_beyond_64_bits_is_a_float(cluster: TwoNodes) -> None:
     assert (found, type(found)) == (3 * 2.0**63, float)
 
 
+async def test_nan_is_no_weight(cluster: TwoNodes) -> None:
+    with pytest.raises(InvalidRequest, match="negative or not a number"):
+        await length_of_chain(cluster, [1.0, float("nan")])
+
+
 async def test_a_non_finite_length_is_an_error(cluster: TwoNodes) -> None:
     with pytest.raises(InvalidRequest, match="the weights of the lightest path") as caught:
         await length_of_chain(cluster, [1e308, 1e308])

@@ -15,7 +15,7 @@ from cluster_core.scan.plan import OrderBy
 from tests.cluster_core.graph.strategies import points, temporals
 
 INTS = st.integers(-(1 << 63), (1 << 63) - 1)
-FLOATS = st.floats(allow_nan=False, allow_infinity=False)
+FLOATS = st.floats(allow_nan=False)
 LINKS = st.binary(min_size=32, max_size=32).map(lambda digest: Link(cid_bytes(digest)))
 SCALARS = st.one_of(
     st.none(), st.booleans(), INTS, FLOATS, st.text(), st.binary(), LINKS, temporals, points

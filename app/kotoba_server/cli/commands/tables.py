@@ -230,7 +230,7 @@ def _text_of(value: Any) -> str:
     if isinstance(value, dict) and isinstance(value.get("/"), str):
         return str(value["/"])
     if isinstance(value, dict) and isinstance(typed := value.get("/"), dict):
-        for name in typed.keys() & KINDS:
+        for name in typed.keys() & {*KINDS, "float"}:
             return str(typed[name])
         if "point" in typed:
             fields = ", ".join(f"{name}: {number}" for name, number in typed["point"].items())

@@ -83,7 +83,7 @@ class DelimitedTable(_Table):
         kind = kind_of(value)
         if kind == "string":
             return JSON if "\0" in value else "escaped" if _needs_escape(value) else kind
-        if kind in ("int", "float", "bool", JSON):
+        if kind == JSON or type(value) in (int, float, bool):
             return kind
         texts = list(map(plain_text, value if type(value) is list else [value]))
         return kind if all(map(_is_plain_item, texts)) and not is_formula(texts[0]) else JSON
@@ -182,4 +182,4 @@ def _is_native(value: Any) -> bool:
         return False
     if kind in ("date", "localdatetime") or (kind == "datetime" and text.endswith("Z")):
         return text[:4].isdigit() and text[:4] != "0000"
-    return kind in ("bytes", "localtime")
+    return kind in ("bytes", "localtime", "float")

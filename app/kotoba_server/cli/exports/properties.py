@@ -12,6 +12,8 @@ JSON: Final = "json"
 """The type that holds every value."""
 
 _SCALARS: Final[dict[type, str]] = {str: "string", int: "int", float: "float", bool: "bool"}
+_NAN: Final = {"/": {"float": "NaN"}}
+"""In a column of floats, the importer would take it for a missing value."""
 
 
 def kind_of(value: Any) -> str:
@@ -20,6 +22,8 @@ def kind_of(value: Any) -> str:
         kinds = set(map(kind_of, value))
         return f"{kinds.pop()}[]" if len(kinds) == 1 and JSON not in kinds else JSON
     if type(value) is dict:
+        if value == _NAN:
+            return JSON
         return "link" if type(value["/"]) is str else str(next(iter(value["/"])))
     return _SCALARS.get(type(value), JSON)
 
@@ -35,8 +39,8 @@ def plain_text(value: Any) -> str:
             return f"{{{', '.join(f'{name}: {number}' for name, number in fields.items())}}}"
         case {"bytes": text}:
             return str(text + "=" * (-len(text) % 4))
-        case dict(temporal):
-            return str(next(iter(temporal.values())))
+        case dict(tagged):
+            return str(next(iter(tagged.values())))
     return str(value["/"])
 
 

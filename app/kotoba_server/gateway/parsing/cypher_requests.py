@@ -11,7 +11,7 @@ from starlette.types import Receive, Scope
 
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
-from cluster_core.graph.model.values import are_plain, are_simple, problem_of, value_from_json
+from cluster_core.graph.model.values import are_plain, are_simple, problem_of_json, value_from_json
 from kotoba_server.gateway.parsing.bodies import (
     PARSED_AT_ONCE_BYTES_MAX,
     Bodies,
@@ -25,7 +25,6 @@ from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, Cyph
 
 __all__ = ["read_cypher_request"]
 
-_NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 _ESCAPED_COLON: Final = rb"\u003"
 """The last digit may be in either case."""
 _ITEMS_AT_ONCE: Final = 4_096
@@ -90,8 +89,6 @@ async def _value(document: Any, where: str, depth: int, time_slice: TimeSlice) -
             pass
         case {"/": {"map": dict(entries)}}:
             return await _map(entries, where, depth, time_slice)
-        case {"/": {"float": str(name)}} if name in _NOT_FINITE:
-            return float(name)
         case {"/": {"node": _} | {"edge": _} | {"path": _}}:
             raise invalid(
                 where, "cannot be a parameter; pass a CID and compare it with elementId()"
@@ -128,7 +125,7 @@ async def _map(
     is_short = len(entries) <= _ITEMS_PER_WORK
     if not (is_short and are_simple(entries)):
         for key, item in entries.items():
-            if not is_short or type(item) is list or problem_of(item):
+            if not is_short or type(item) is list or problem_of_json(item):
                 entries[key] = await _value(item, f"{where}.{key:.40}", depth + 1, time_slice)
     return entries
 

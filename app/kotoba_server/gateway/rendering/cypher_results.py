@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
-from math import isfinite, isnan
+from math import isfinite
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -50,7 +50,6 @@ __all__ = [
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _SHORT: Final = 16
 """A list of at most this many plain values, like most, is written in one call."""
-_INFINITIES: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
 
 
 class Encoder(Protocol):
@@ -257,8 +256,6 @@ def _write(value: Datum, out: bytearray) -> Iterator[Datum] | None:
         return _path(value, out)
     if kind is Node or kind is Relationship:
         out += b'{"/":{"%b":%b}}' % (b"node" if kind is Node else b"edge", _entity(value))
-    elif kind is float and not isfinite(value):
-        out += b'{"/":{"float":"NaN"}}' if isnan(value) else _INFINITIES[value > 0]
     else:
         out += orjson.dumps(value_to_json(value))
     return None

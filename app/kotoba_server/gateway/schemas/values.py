@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import islice
+from math import isfinite
+from types import NoneType
 from typing import Annotated, Any, Final, Literal, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, TypeAdapter, WithJsonSchema
@@ -247,7 +249,19 @@ class Point(ResponseModel):
     content: Annotated[PointContent, Field(alias="/")]
 
 
-Scalar = TypeAliasType("Scalar", bool | int | float | str | Bytes | Link | Temporal | Point | None)
+class NonFiniteName(ResponseModel):
+    name: Annotated[str, Field(alias="float", pattern="^(NaN|-?Infinity)$", examples=["NaN"])]
+
+
+class NonFinite(ResponseModel):
+    """A float that JSON lacks: `NaN`, `Infinity` or `-Infinity`."""
+
+    content: Annotated[NonFiniteName, Field(alias="/")]
+
+
+Scalar = TypeAliasType(
+    "Scalar", bool | int | float | str | Bytes | Link | Temporal | Point | NonFinite | None
+)
 
 
 class _SchemaOf:
@@ -268,10 +282,11 @@ JsonValue = TypeAliasType(
         Any,
         _SchemaOf(Scalar | list[Scalar]),
         Field(
-            description="null, bool, 64-bit int, finite float, string, bytes "
+            description="null, bool, 64-bit int, float, string, bytes "
             '`{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value '
             '`{"/": {"date": "1984-10-11"}}`, point '
-            '`{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, or a list of these.',
+            '`{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, non-finite float '
+            '`{"/": {"float": "NaN"}}`, or a list of these.',
             examples=["Alice"],
         ),
     ],
@@ -355,9 +370,9 @@ def _converted(document: dict[str, Any], where: str) -> dict[str, Value]:
 def written_properties(properties: dict[str, Value]) -> dict[str, Any]:
     """Return the JSON form of ``properties``: the same dict if no value needs conversion."""
     for value in properties.values():
-        if value is not None and type(value) not in _JSON_ALREADY:
+        if type(value) not in _JSON_ALREADY and not (type(value) is float and isfinite(value)):
             return properties_to_json(properties)
     return properties
 
 
-_JSON_ALREADY: Final = frozenset((str, int, bool, float))
+_JSON_ALREADY: Final = frozenset((str, int, bool, NoneType))

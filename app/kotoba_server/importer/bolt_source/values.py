@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from math import isfinite
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
@@ -51,8 +50,6 @@ def json_of(value: Any) -> Any:
     for item in value if type(value) is list else (value,):
         if type(item) is Unstorable:
             return item
-        if type(item) is float and not isfinite(item):
-            return Unstorable("NaN and infinity cannot be stored")
         if type(item) is dict:
             return Unstorable("a map cannot be stored")
     why = problem_of(value)

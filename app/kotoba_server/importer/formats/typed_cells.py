@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -12,20 +11,13 @@ from kotoba_server.importer.model.columns import BadValue, Column
 from kotoba_server.importer.model.content import Batch, Cells
 from kotoba_server.importer.model.rows import BadRow
 
-__all__ = ["finite", "for_column", "require_no_gzip", "with_failures"]
+__all__ = ["for_column", "require_no_gzip", "with_failures"]
 
 
 def require_no_gzip(raw: Stream, what: str) -> None:
     """Refuse gzip around a format that needs random access."""
     if raw.peek(2).startswith(b"\x1f\x8b"):
         raise Unreadable(f"this is {what} inside gzip; unpack it first")
-
-
-def finite(number: float) -> float | None:
-    """Return None for NaN, which pandas uses for a missing value. Raises BadValue."""
-    if math.isinf(number):
-        raise BadValue(f"{number} is not a finite number")
-    return None if math.isnan(number) else number
 
 
 def for_column(column: Column, value: Any) -> Any:
@@ -45,7 +37,7 @@ def for_column(column: Column, value: Any) -> Any:
 
 
 def _text_of_tagged(value: dict[str, Any]) -> Any:
-    """Return the text of bytes or of a temporal value, and any other object as it is."""
+    """Return the text of bytes, a temporal value or a float, and any other object as it is."""
     match value:
         case {"/": dict(inner)} if [type(item) for item in inner.values()] == [str]:
             return next(iter(inner.values()))

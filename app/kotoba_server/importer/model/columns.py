@@ -79,6 +79,7 @@ _ALIASES: Final = {
 _UNKNOWN_NOTATION: Final = Notation()
 _ROUNDED_FROM: Final = 10**11
 _MIDNIGHT: Final = re.compile(r"T00:00(:00([.,]0+)?)?$")
+_NON_FINITE: Final = re.compile(r"(?ai)nan|[+-]?inf(inity)?")
 _SAFE_DIGITS: Final = 18
 """Any number with this many digits fits in 64 bits."""
 _FIELD: Final = re.compile(r"(?P<kind>[A-Za-z_]+)(?:\((?P<space>[^()]*)\))?(?P<list>\[\])?")
@@ -217,7 +218,17 @@ def _int(text: str, decimal: str | None = None) -> int:
     raise BadValue(f"{text[:80]!r} is not a 64-bit integer")
 
 
-def _float(text: str, decimal: str | None = None) -> float:
+def _float(text: str, decimal: str | None = None) -> Any:
+    """NaN gets here only as an item of a list: a whole field of it is a null marker."""
+    try:
+        return _finite(text, decimal)
+    except BadValue:
+        if _NON_FINITE.fullmatch(text):
+            return value_to_json(float(text))
+        raise
+
+
+def _finite(text: str, decimal: str | None = None) -> float:
     try:
         number = float(_standard_number(text, decimal) if decimal == "," else text)
     except ValueError:
@@ -329,7 +340,7 @@ def _point_entries(text: str) -> dict[str, Any]:
         key, _, value = (part.strip().strip("'\"") for part in entry.lower().partition(":"))
         if key in entries or key not in _POINT_KEYS:
             raise BadValue(f"{text[:80]!r} has an unknown or repeated key {key[:20]!r}")
-        entries[key] = value if key == "crs" else _int(value) if key == "srid" else _float(value)
+        entries[key] = value if key == "crs" else _int(value) if key == "srid" else _finite(value)
     return entries
 
 

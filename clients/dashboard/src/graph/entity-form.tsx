@@ -2,7 +2,7 @@
 
 import { useSignal } from "@preact/signals";
 import { type Entity, KotobaError, PreconditionFailed, type Value } from "kotoba-client";
-import { fromJson } from "kotoba-client/json";
+import { fromJson, toJson } from "kotoba-client/json";
 import { clientOf } from "../client.js";
 import { CloseIcon } from "../icons.js";
 import { countAll } from "./contents.js";
@@ -125,9 +125,14 @@ function fieldText(value: unknown): string {
     : lineOf(value);
 }
 
+const STRING_OR_NON_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"|NaN|-?Infinity/g;
+
 function valueOf(text: string): Value {
+  const json = text.replace(STRING_OR_NON_FINITE, (token) =>
+    token.startsWith('"') ? token : toJson(Number(token)),
+  );
   try {
-    return fromJson(text) as Value;
+    return fromJson(json) as Value;
   } catch {
     return text;
   }

@@ -32,8 +32,8 @@ from cluster_core.errors import HistoryCollected, NoLeader, OutcomeUnknown, TooL
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.indexes.unique import UniqueKey, unique_key
 from cluster_core.graph.model.entities import Entity, Vertex
-from cluster_core.graph.model.point_gate import are_points_allowed, check_points
 from cluster_core.graph.model.records import EDGE, VERTEX, record_entity, record_kind
+from cluster_core.graph.model.value_gates import are_points_allowed, check_points
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import properties_work
 from cluster_core.scan import scans

@@ -26,7 +26,7 @@ from cluster_core.cypher.store import Links
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.model.blocks import present
-from cluster_core.graph.model.point_gate import check_points
+from cluster_core.graph.model.value_gates import check_storable
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import properties_work
 from cluster_core.graph.requests.operations import CreateNode
@@ -54,12 +54,14 @@ def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict
 
 
 def _is_same(one: Value, other: Value) -> bool:
-    """Compare values as they are stored. Python's ``==`` would equate 1, 1.0 and True."""
+    """Compare values as they are stored. Unlike for ``==``, 1, 1.0 and True differ; NaNs do not."""
     if one is other or type(one) is not type(other):
         return one is other
     if isinstance(one, list) and isinstance(other, list):
-        return one == other and list(map(type, one)) == list(map(type, other))
-    return one == other
+        if one == other:
+            return list(map(type, one)) == list(map(type, other))
+        return len(one) == len(other) and all(map(_is_same, one, other))
+    return one == other or (one != one and other != other)  # noqa: PLR0124
 
 
 _State: TypeAlias = tuple[tuple[str, ...], dict[str, Value]]
@@ -213,7 +215,7 @@ class WriteBuffer:
             return admitted
         check_operation(CreateNode((), admitted), self._limits)
         self._has_long_values = True
-        check_points(admitted, self._cluster_version())
+        check_storable(admitted, self._cluster_version())
         if len(self._valid_names) < _VALIDATED_MAX:
             self._valid_names.update(admitted)
         self._elements.weigh_properties(admitted)

@@ -30,7 +30,13 @@ from cluster_core.coordinator.statements.writes.elements import (
     weight_of_all,
 )
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
-from cluster_core.cypher.property_values import are_short, key_bytes, lookup_key, values_key
+from cluster_core.cypher.property_values import (
+    are_short,
+    equals_nothing,
+    key_bytes,
+    lookup_key,
+    values_key,
+)
 from cluster_core.cypher.store import Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
@@ -465,10 +471,7 @@ def _can_equal(values: Sequence[Datum]) -> bool:
     """Return whether stored properties can be equal to these values."""
     if are_short(values):
         return None not in values
-    return all(
-        one is not None and problem_of(one) is None and not (type(one) is list and None in one)
-        for one in values
-    )
+    return not any(problem_of(value) or equals_nothing(value) for value in values)
 
 
 def _stored_labels(entity: Entity) -> Sequence[str]:

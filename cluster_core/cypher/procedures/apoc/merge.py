@@ -9,6 +9,7 @@ from cluster_core.cypher.comparison import equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.arguments import present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
+from cluster_core.cypher.property_values import equals_nothing
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Kind, Node
 from cluster_core.graph.model.values import Value
@@ -17,10 +18,10 @@ __all__ = ["TABLE"]
 
 
 async def _identity(call: Invocation, given: Datum) -> dict[str, Value]:
-    """A value with a null equals nothing, so each merge of it would create a duplicate."""
+    """A value with null or NaN equals nothing, so each merge of it would create a duplicate."""
     identity = await storable(call, given)
-    if any(it is None or (type(it) is list and None in it) for it in identity.values()):
-        raise argument_error("an identifying property cannot be null, or contain null")
+    if any(map(equals_nothing, identity.values())):
+        raise argument_error("an identifying property cannot be null or NaN, or contain them")
     return identity
 
 

@@ -21,6 +21,7 @@ from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import parse_cid
+from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.temporal import Date, DateTime, LocalDateTime
 from cluster_core.graph.model.values import problem_of
 from cluster_core.scan.ordering import order_key
@@ -91,7 +92,7 @@ class ScanSpec:
 
 def _fits(operator: Operator, value: Datum) -> bool:
     """Return True if the store's comparison accepts every value that Cypher's does."""
-    if problem_of(value) is not None:
+    if problem_of(value) is not None or has_nan(value):
         return False
     if operator in ("starts_with", "contains"):
         return type(value) is str
@@ -102,7 +103,7 @@ def _is_storable(value: Datum, bytes_max: int) -> bool:
     """Return whether a stored property can be equal to ``value``."""
     if isinstance(value, str | bytes) and len(value) > bytes_max:
         return False
-    return value is not None and problem_of(value) is None
+    return value is not None and problem_of(value) is None and not has_nan(value)
 
 
 def _is_exact(comparison: Where) -> bool:

@@ -15,7 +15,7 @@ from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelatio
 from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
-from cluster_core.cypher.property_values import are_short, stored
+from cluster_core.cypher.property_values import are_short, equals_nothing, stored
 from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
     ExecutionContext,
@@ -32,6 +32,7 @@ from cluster_core.cypher.runtime.pipeline import (
     batched,
 )
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
+from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.values import Value
 
 _CHANGE_WORK: Final = 10
@@ -84,10 +85,11 @@ class Creation:
             properties = _storable(run, given)
         except CypherError as error:
             raise _located(error, new) from None
-        if self.merging and any(map(_has_null, properties.values())):
-            key = next(key for key, value in properties.items() if _has_null(value))
+        if self.merging and any(map(equals_nothing, properties.values())):
+            key = next(key for key, value in properties.items() if equals_nothing(value))
+            what = "NaN" if has_nan(properties[key]) else "null"
             message = (
-                f"MERGE cannot match `{key[:100]}`, because its value is or contains null: "
+                f"MERGE cannot match `{key[:100]}`, because its value is or contains {what}: "
                 "skip such rows, or set the property with ON CREATE SET"
             )
             raise _located(CypherError("SemanticError", "MergeReadOwnWrites", message), new)
@@ -141,11 +143,6 @@ def end_node(value: Datum) -> Node:
 
 def _located(error: CypherError, new: NewNode | NewRelationship) -> CypherError:
     return error if new.properties is None else error.at(new.properties.start)
-
-
-def _has_null(value: Value) -> bool:
-    """Such a value is not equal to itself, so every ``MERGE`` of it would create a duplicate."""
-    return value is None or (type(value) is list and None in value)
 
 
 def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:

@@ -57,6 +57,11 @@ def test_rows_do_not_depend_on_where_the_buffer_ends(saved, size, monkeypatch):
     assert [row.line for row in expected[:2]] == [4, 8]
 
 
+def test_the_infinity_of_python_is_read(saved):
+    path = saved(b'[{"a": -Infinity, "b": "Infinity"}]')
+    assert properties(path) == [{"a": {"/": {"float": "-Infinity"}}, "b": "Infinity"}]
+
+
 def test_an_invalid_element_fails_alone(saved):
     path = saved(b'[{"a": 1, "a": 2}, 3, {"a": 99999999999999999999}, {"a": "\xff"}, {"a": NaN}]')
     assert properties(path) == [

@@ -89,13 +89,13 @@ def test_an_unusable_value_fails_only_its_row(saved):
             "l": [None, None, None, None, [-math.inf], [math.nan]],
         }
     )
-    first, *failed, last = properties(path)
+    first, infinite, *failed, listed, last = properties(path)
+    assert infinite["x"] == {"/": {"float": "Infinity"}}
+    assert listed["l"] == [{"/": {"float": "-Infinity"}}]
     assert (first, last) == ({"u": 1}, {"x": 1.0, "u": 1, "l": [None]})
     assert [why.split(";")[0] for why in failed] == [
-        "x: inf is not a finite number",
         "u: 9223372036854775808 has too many digits",
         "d: 0.12345678901234567890 has too many digits",
-        "l: -inf is not a finite number",
     ]
     assert properties(path, columns=["d=d:string"])[3]["d"] == "0.12345678901234567890"
 

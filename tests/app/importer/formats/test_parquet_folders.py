@@ -42,7 +42,7 @@ def test_rows_are_numbered_through_all_parts(tmp_path):
     for number, values in enumerate([[1.0, 2.0], [], [math.inf, 3.0]]):
         pq.write_table(pa.table({"x": pa.array(values, "float")}), tmp_path / f"{number}.parquet")
     assert [row.line for row in read(tmp_path)] == [1, 2, 3, 4]
-    assert properties(tmp_path)[2:] == ["x: inf is not a finite number", {"x": 3.0}]
+    assert properties(tmp_path)[2:] == [{"x": {"/": {"float": "Infinity"}}}, {"x": 3.0}]
 
 
 def test_a_folder_that_is_not_one_dataset_is_refused(dataset):

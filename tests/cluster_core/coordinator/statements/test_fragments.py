@@ -209,6 +209,22 @@ def test_fragments_give_the_rows_and_errors_of_the_store() -> None:
 
 
 @pytest.mark.full
+def test_nan_and_infinity_pass_through_fragments_and_gathers() -> None:
+    async def scenario(world):
+        await run(world, "MATCH (p:Person) SET p.x = [NaN, Inf, -Inf, 1.5, null][p.n % 5]")
+        endings = (
+            "RETURN p.x, count(*)",
+            "RETURN min(p.x), max(p.x), sum(p.x), count(p.x), count(DISTINCT p.x)",
+            "RETURN p.n, p.x ORDER BY p.x DESC, p.n LIMIT 30",
+            "WHERE p.x > 0 RETURN p",
+            "MATCH (p)-->(q) RETURN p.x, q.x, p.x = q.x, count(*)",
+        )
+        await compare(world, [f"MATCH (p:Person) {ending}" for ending in endings])
+
+    on_five_servers(scenario)
+
+
+@pytest.mark.full
 def test_an_index_restricts_a_piece_and_a_key_lookup_stays_local() -> None:
     async def scenario(world):
         await run(world, "CREATE CONSTRAINT FOR (p:Person) REQUIRE p.n IS UNIQUE")

@@ -335,8 +335,13 @@ async def test_a_bad_weight_is_refused_if_it_is_selected(node, weight, message):
 
 @pytest.mark.parametrize(("literal", "shown"), [("0.0 / 0", "nan"), ("1.0 / 0", "inf")])
 async def test_a_weight_that_is_not_finite_is_refused_everywhere(node, literal, shown):
-    with pytest.raises(CypherError, match=f"cannot hold {shown}"):
-        await rows_of(node, f"MATCH ()-[r:R]->() SET r.w = {literal}")
+    with pytest.raises(CypherError, match=f"`w` .* not {shown}"):
+        await rows_of(
+            node,
+            f"MATCH ()-[r:R]->() SET r.w = {literal} WITH count(*) AS changed "
+            "CALL algo.pageRank($options) YIELD score RETURN score",
+            options=WEIGHTED,
+        )
     with pytest.raises(CypherError, match=f"`defaultWeight` must be .* not {shown}"):
         await by_node(node, "pageRank", "score", WEIGHTED | {"defaultWeight": float(shown)})
     weights = np.array([np.nan, float(shown)])  # the store reads a missing weight as NaN

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from decimal import Decimal
 from itertools import islice
+from math import isnan
 from typing import Any, Final, TypeAlias
 
 import pyarrow as pa
@@ -18,7 +19,6 @@ from cluster_core.graph.model.temporal import Date, Duration, LocalDateTime, Loc
 from cluster_core.graph.model.temporal.types import DAY_NS
 from cluster_core.graph.model.temporal.zones import zone_from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
-from kotoba_server.importer.formats.typed_cells import finite
 from kotoba_server.importer.model.columns import BadValue
 
 __all__ = ["Converter", "converter", "expanded_bytes"]
@@ -111,7 +111,12 @@ def _texts(array: Any) -> list[Any]:
 
 def _floats(array: Any) -> list[Any]:
     array = array.cast(pa.float64())
-    return _as_they_are(array) if pc.all(pc.is_finite(array)).as_py() else _each(finite)(array)
+    return _as_they_are(array) if pc.all(pc.is_finite(array)).as_py() else _each(_float)(array)
+
+
+def _float(number: float) -> Any:
+    """Return None for NaN, which pandas uses for a missing value."""
+    return None if isnan(number) else value_to_json(number)
 
 
 def _digits(number: Decimal | int) -> str:

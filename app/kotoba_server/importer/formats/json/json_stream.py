@@ -24,7 +24,7 @@ _PIECE_BYTES: Final = 64 << 10
 _TOKEN_MAX: Final = 32
 """A number or keyword this close to the end of the buffer may be cut off."""
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
-_NAN_OR_STRING: Final = re.compile(r'("(?:[^"\\]|\\.)*+")|NaN')
+_NON_FINITE_OR_STRING: Final = re.compile(r'("(?:[^"\\]|\\.)*+")|(-?Infinity)|NaN')
 _decode: Final = json.JSONDecoder(parse_int=float, strict=False).raw_decode
 
 
@@ -102,8 +102,8 @@ class JsonStream:
         self._last_line = line = max(self._line_at(self._at), self._last_line + 1)
         text = self.skip()
         value: Any
-        if "NaN" in text:  # Python writes it for the missing values of a DataFrame.
-            text = _NAN_OR_STRING.sub(lambda found: found[1] or "null", text)
+        if "NaN" in text or "Infinity" in text:
+            text = _NON_FINITE_OR_STRING.sub(_standard_json, text)
         try:
             value = BadRow(line, NO_UTF8) if problem_of_text(text) else read_json(text)
         except BadJson as error:
@@ -154,3 +154,8 @@ class JsonStream:
         ahead = self._text[position : position + 20].partition("\n")[0]
         what = f"{why} at {ahead!r}" if position < len(self._text) else "the file ends too early"
         raise Unreadable(f"line {self._line_at(position)}: invalid JSON: {what}") from None
+
+
+def _standard_json(found: re.Match[str]) -> str:
+    """Replace a token of Python's JSON, which has NaN for the missing values of a DataFrame."""
+    return f'{{"/":{{"float":"{found[2]}"}}}}' if found[2] else found[1] or "null"
