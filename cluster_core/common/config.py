@@ -360,10 +360,10 @@ class LimitConfig:
     """Batches that one IN CONCURRENT TRANSACTIONS runs at a time.
 
     They share one core, so more only overlap further waits for commits."""
-    open_results_max: int = _setting(8, Subject.CONCURRENCY)
+    open_results_max: int = _setting(100_000, Subject.CONCURRENCY)
     """Maximum unconsumed results of a Bolt transaction.
 
-    Each holds its rows, or a suspended statement."""
+    The memory budget limits them too, and inflight_reads_max those that are streamed."""
     event_queue_max: int = _setting(10_000, Subject.CONCURRENCY)
     """Messages queued for an event reader before it is disconnected.
 

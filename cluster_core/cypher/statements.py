@@ -188,6 +188,8 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     No part is empty. All have the same ``timestamp``; take ``session`` from the first, and the
     counters and the plan from the last. Any part may add ``notifications``.
     """
+    size_bytes: int = 0
+    """The estimated memory of ``rows``."""
 
     @property
     def truncated(self) -> bool:

@@ -102,6 +102,7 @@ class BoltHandler:
         self._access = gateway.access
         self._metrics = gateway.metrics
         self._pace = gateway.time_slice()
+        self._budget = gateway.parameter_memory.budget
         self._claim = Claim(gateway.parameter_memory)
         """The memory of the current message. An open result takes over that of its RUN."""
         self._scope: dict[str, Any] = {
@@ -356,6 +357,8 @@ class BoltHandler:
         self._admit()
         if self._transaction is None:
             await self._apply_options(run.options)
+        elif (owner := self._claim.owner) is not None:
+            self.session.reserve(self._budget, owner.tenant)
         statement = await self._served(self._session_database).prepare_cypher(
             run.statement, run.parameters, integer_ids=True
         )

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 __all__ = ["FailedResult", "OpenResult", "scalar_records"]
 
 _CHUNK_SIZE: Final = struct.Struct(">H")
+_RESULT_BYTES: Final = 2 << 10
+_PLAN_BYTES: Final = 32 << 10
 
 
 class OpenResult:
@@ -52,14 +54,20 @@ class OpenResult:
         """True once the rows have been dropped, because another tenant needed their memory."""
         self.abort: Callable[[], None] | None = None
         """Set while rows are being sent. Only closing the connection frees those."""
+        self.unreserved_bytes: Final = (
+            (_RESULT_BYTES if part.plan is None else _PLAN_BYTES)
+            + sum(map(len, part.columns))
+            + (2 * part.size_bytes if part.memory is None else 0)
+        )
+        """The memory that is too small for a reservation of its own."""
         self._own(part.memory)
         self._own(claim.reservation if claim else None)
 
     def _own(self, memory: Reservation | None) -> None:
         if memory is not None:
-            memory.owner = Owner(memory.owner.tenant, self._preempt)
+            memory.owner = Owner(memory.owner.tenant, self.preempt)
 
-    def _preempt(self) -> bool:
+    def preempt(self) -> bool:
         if self._is_computing:
             return False
         self.close()
@@ -115,6 +123,7 @@ class FailedResult(NamedTuple):
     """
 
     error: CypherError
+    unreserved_bytes: int = 0
 
     def close(self) -> None:
         """Do nothing: the statement has ended, and so has its transaction."""

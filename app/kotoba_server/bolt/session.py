@@ -21,6 +21,8 @@ from enum import IntEnum, auto
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.memory import MemoryBudget, Reservation
+from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.bolt.messages import (
@@ -40,9 +42,11 @@ from kotoba_server.bolt.messages import (
 )
 from kotoba_server.bolt.results import FailedResult, OpenResult
 
-__all__ = ["OPEN_RESULTS_MAX", "Session", "State"]
+__all__ = ["Session", "State"]
 
 OPEN_RESULTS_MAX: Final = LimitConfig().open_results_max
+_FREE_RESULTS: Final = 8
+"""So many small results of a transaction are outside the memory budget."""
 
 _WITH_NOOP: Final = Version(4, 1)
 _WITH_LOGON: Final = Version(5, 1)
@@ -101,6 +105,9 @@ class Session:
         self._resets = 0
         """RESET messages that are queued."""
         self._results: dict[int, OpenResult | FailedResult] = {}
+        self._results_bytes = 0
+        self._memory: Reservation | None = None
+        """One reservation for all small results, so that together they count as large work."""
         self._last = -1
 
     @property
@@ -147,13 +154,27 @@ class Session:
         self.ignores = self.is_authenticated if self._resets else state is State.FAILED
         if not self.holds:
             while self._results:
-                self._results.popitem()[1].close()
-            self._last = -1
+                self._close(self._results.popitem()[1])
+            self._last, self._memory = -1, None
+
+    def reserve(self, budget: MemoryBudget, tenant: Tenant) -> None:
+        """Account for the open results before another statement. Raises Overloaded or TooLarge."""
+        if len(self._results) >= _FREE_RESULTS:
+            self._memory = self._memory or budget.reserve("results")
+            self._memory.owner = Owner(tenant, self._preempt)
+            self._memory.resize(self._results_bytes)
+
+    def _preempt(self) -> bool:
+        for result in list(self._results.values()):
+            if isinstance(result, OpenResult):
+                result.preempt()
+        return True
 
     def open(self, result: OpenResult | FailedResult) -> int:
         """Keep a statement's result until it is closed, and return its query id."""
         self._last += 1
         self._results[self._last] = result
+        self._results_bytes += result.unreserved_bytes
         return self._last
 
     def result(self, qid: int) -> OpenResult | FailedResult:
@@ -165,4 +186,10 @@ class Session:
 
     def close(self, qid: int) -> None:
         """Forget an open result, and stop its statement."""
-        self._results.pop(self._last if qid == -1 else qid).close()
+        self._close(self._results.pop(self._last if qid == -1 else qid))
+
+    def _close(self, result: OpenResult | FailedResult) -> None:
+        result.close()
+        self._results_bytes -= result.unreserved_bytes
+        if self._memory is not None:
+            self._memory.record(min(self._memory.size_bytes, self._results_bytes))

@@ -138,6 +138,22 @@ async def test_long_results_are_fetched_in_interleaved_batches(driver: AsyncDriv
         assert await session.execute_read(both) == [list(range(1, 8)), list(range(1, 10))]
 
 
+@pytest.mark.full
+async def test_a_transaction_keeps_hundreds_of_results_open() -> None:
+    async with (
+        serving(keys=False) as (cluster, _),
+        AsyncGraphDatabase.driver(f"bolt://{cluster.bolt_addresses()[0]}") as driver,
+        driver.session(fetch_size=1) as session,
+        await session.begin_transaction() as transaction,
+    ):
+        used, text = cluster.node.memory.used_bytes, "x" * 5_000
+        statement = "UNWIND [$n, $text] AS value RETURN value"
+        results = [await transaction.run(statement, n=n, text=text) for n in range(260)]
+        assert used["results"] > 260 * len(text)
+        assert [await result.value() for result in results] == [[n, text] for n in range(260)]
+        assert used["results"] == 0
+
+
 async def test_errors_map_to_driver_exception_classes(driver: AsyncDriver) -> None:
     with pytest.raises(CypherSyntaxError, match="line 1, column 8"):
         await driver.execute_query("RETURN m")

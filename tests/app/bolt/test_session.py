@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
-import pytest
+import asyncio
 
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.tenants import Owner, Tenant, owned_by
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Version, Violation
@@ -23,15 +28,16 @@ from kotoba_server.bolt.messages import (
     Token,
 )
 from kotoba_server.bolt.results import OpenResult
-from kotoba_server.bolt.session import OPEN_RESULTS_MAX, Session, State
+from kotoba_server.bolt.session import Session, State
 
+OPEN_RESULTS_MAX = 8
 RUN, BEGIN, PULL = Run("", {}, Options()), Begin(Options()), Pull(RowRange(-1))
 GREETING = (Hello(Greeting()), Logon(Token()))
 RESULT = CypherResult(columns=["n"], rows=[[1], [2], [3]], access="read", timestamp=1)
 
 
 def after(*requests: Request, minor: int = 8) -> Session:
-    session = Session(Version(5, minor))
+    session = Session(Version(5, minor), OPEN_RESULTS_MAX)
     for request in requests:
         assert session.admits(request)
         if isinstance(request, Run):
@@ -93,3 +99,30 @@ def test_open_results_per_transaction_are_bounded() -> None:
     with pytest.raises(Violation):
         session.result(0)
     assert session.admits(RUN)
+
+
+def open_results(session: Session, budget: MemoryBudget, count: int) -> None:
+    for _ in range(count):
+        session.reserve(budget, Tenant("shop", "ada"))
+        session.open(OpenResult(replace(RESULT, size_bytes=50_000)))
+
+
+async def test_small_open_results_are_bounded_by_memory() -> None:
+    session, budget = after(*GREETING, BEGIN), MemoryBudget(64 << 20)
+    open_results(session, budget, 100)
+    held = budget.used_bytes["results"]
+    for qid in range(50):
+        session.close(qid)
+    assert 50 * 50_000 < budget.used_bytes["results"] < held
+    with pytest.raises(TooLarge, match="memory"):
+        open_results(session, budget, 1_000)
+    session.fail()
+    assert budget.used_bytes["results"] == 0
+
+
+async def test_small_open_results_give_way_to_another_tenant() -> None:
+    session, budget = after(*GREETING, BEGIN), MemoryBudget(64 << 20)
+    open_results(session, budget, 200)
+    with owned_by(Owner(Tenant("blog", "bob"))):
+        await asyncio.create_task(budget.admit("statements", 4 << 20, patience_s=0))
+    assert (session.result(0).is_preempted, budget.used_bytes["results"]) == (True, 0)

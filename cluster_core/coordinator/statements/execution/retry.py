@@ -155,6 +155,7 @@ async def result_of(
         system_updates=table.system_updates,
         bound=table.bound,
         memory=memory,
+        size_bytes=table.size_bytes,
         notifications=table.notifications,
         plan=table.plan,
         explained_access=table.explained_access,
