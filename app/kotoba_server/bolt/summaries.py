@@ -85,7 +85,8 @@ def summary_of(
     if stats:
         summary["stats"] = stats if version < _WITH_FLAGS else {**stats, f"contains-{flag}": True}
     if result.plan is not None:
-        summary["plan" if result.plan.rows is None else "profile"] = _operator(result.plan)
+        root = _operator(result.plan) | {"operatorType": "ProduceResults"}  # tools test for it
+        summary["plan" if result.plan.rows is None else "profile"] = root
     return summary | _notification_metadata(_outcome(result), notifications, version)
 
 
@@ -112,6 +113,7 @@ def _operator(step: PlanStep) -> dict[str, Any]:
     }
     if step.rows is None:
         return operator
+    arguments.update(Rows=step.rows, DbHits=step.scanned or 0)
     time_ns = round((step.time_ms or 0) * 1e6)
     return {**operator, "rows": step.rows, "dbHits": step.scanned or 0, "time": time_ns}
 

@@ -170,9 +170,11 @@ async def test_plans_are_in_the_summary(driver: AsyncDriver) -> None:
     explained = (await driver.execute_query("EXPLAIN MATCH (n) RETURN n")).summary
     profiled = (await driver.execute_query("PROFILE UNWIND [1, 2] AS n RETURN n")).summary
     assert explained.plan is not None
-    assert explained.plan["operatorType"]
+    assert explained.plan["operatorType"] == "ProduceResults"
+    assert explained.plan["identifiers"] == [explained.plan["args"]["Details"]] == ["n"]
     assert profiled.profile is not None
-    assert profiled.profile["rows"] == 2
+    assert profiled.profile["rows"] == profiled.profile["args"]["Rows"] == 2
+    assert profiled.profile["args"]["DbHits"] == 0
     assert "time" not in explained.plan
     assert isinstance(profiled.profile["children"][0]["time"], int)
     written = (await driver.execute_query("PROFILE CREATE (n) DELETE n")).summary.profile
