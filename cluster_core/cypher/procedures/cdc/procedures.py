@@ -32,10 +32,11 @@ _IDENTIFIER: Final = re.compile(r"([0-9a-f]{16})(?!0{16}(?!f{8}))([0-9a-f]{16})(
 """The database, the timestamp and the sequence number. No change has the timestamp 0."""
 _DAY_MS: Final = 86_400_000
 _EVENT_US: Final = 50
-_NOT_RECORDED: Final = (
-    *("authenticatedUser", "executingUser", "txMetadata", "serverId"),
-    *("connectionType", "connectionClient", "connectionServer"),
-)
+_NOT_RECORDED: Final = {
+    **dict.fromkeys(("authenticatedUser", "executingUser", "txMetadata")),
+    **dict.fromkeys(("connectionClient", "connectionServer")),
+    **dict.fromkeys(("serverId", "connectionType"), "unknown"),  # Neo4j's CDC client fails on null
+}
 
 
 def _database_tag(store: Store) -> str:
@@ -75,7 +76,7 @@ async def _query(call: Invocation, identifier: str | None, selectors: list[Datum
         async with aclosing(log.after(start)) as pages:
             async for page in pages:
                 if constraints is None:
-                    constraints = [index for index in await store.indexes() if index.kind == "key"]
+                    constraints = _key_constraints(await store.indexes())
                 records, size = [], 0
                 for change in page:
                     await call.spend(_EVENT_US + len(selectors))
@@ -92,12 +93,30 @@ async def _query(call: Invocation, identifier: str | None, selectors: list[Datum
         raise InvalidChangeIdentifier(message) from None
 
 
+def _key_constraints(indexes: Sequence[Index]) -> list[Index]:
+    """A uniqueness constraint is a key too, if other constraints require all its properties."""
+    required = {
+        (index.for_relationships, index.label, name)
+        for index in indexes
+        if index.kind in ("exists", "key")
+        for name in index.properties
+    }
+    return [
+        index
+        for index in indexes
+        if index.unique
+        and required >= {(index.for_relationships, index.label, name) for name in index.properties}
+    ]
+
+
 def _record(store: Store, position: Position, event: Event) -> list[Datum]:
     days, milliseconds = divmod(wall_of(position.timestamp), _DAY_MS)
     committed = DateTime(days, milliseconds * 1_000_000, 0)
-    metadata = dict.fromkeys(_NOT_RECORDED) | {
+    deployment = store.deployment()
+    metadata = _NOT_RECORDED | {
         "captureMode": "FULL",
-        "databaseName": store.deployment().database,
+        "databaseId": deployment.database_id,
+        "databaseName": deployment.database,
         "txStartTime": committed,  # @neo4j/graphql fails on null
         "txCommitTime": committed,
     }

@@ -59,6 +59,7 @@ async def test_events_have_states_keys_and_ends(node, history):
     assert [transactions.count(number) for number in sorted(set(transactions))] == [3, 1, 1, 2]
     assert list(ids) == sorted(set(ids))
     assert metadata[0]["executingUser"] is None
+    assert {type(metadata[0][key]) for key in ("serverId", "connectionType", "databaseId")} == {str}
     assert events[3]["state"] == {
         "before": {"labels": ["P"], "properties": {"k": 1, "v": "a"}},
         "after": {"labels": ["New", "P"], "properties": {"k": 1, "v": "b"}},
@@ -139,3 +140,15 @@ async def test_only_full_enrichment_is_accepted(node):
     ):
         with pytest.raises(KotobaError, match=message):
             await rows(node, f"ALTER DATABASE {rest}")
+
+
+@pytest.mark.parametrize(
+    ("kind", "pattern"), [("n", "(e:U)"), pytest.param("r", "()-[e:U]->()", marks=pytest.mark.full)]
+)
+async def test_unique_properties_are_a_key_if_all_are_required(node, kind, pattern):
+    for rule in ("e.a IS UNIQUE", "(e.a, e.b) IS UNIQUE", "e.a IS NOT NULL"):
+        await rows(node, f"CREATE CONSTRAINT FOR {pattern} REQUIRE {rule}")
+    start = await current(node)
+    await rows(node, f"CREATE {pattern} SET e.a = 1, e.b = 2")
+    ((*_, event),) = await changes(node, start, {"select": kind, "key": {"a": 1}})
+    assert event["keys"] == ({"U": [{"a": 1}]} if kind == "n" else [{"a": 1}])
