@@ -19,6 +19,12 @@ from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 
 __all__ = ["Degrees", "Survey", "sampled"]
 
+_OLDER_OPTIONS: Final = {
+    "includeLabels": "labels",
+    "includeRels": "rels",
+    "excludeLabels": "excludes",
+}
+"""APOC still reads these names, and prefers them."""
 _PAGE: Final = 200
 _LINKS_PER_NODE: Final = 100
 """The adjacency lists of a page of nodes are read up to this average length."""
@@ -99,11 +105,14 @@ class Survey:
                     await self._note_ends(cast("Sequence[Relationship]", page))
         return self
 
+    def _names(self, key: str) -> set[str]:
+        older = (self._config or {}).get(_OLDER_OPTIONS.get(key))
+        if type(older) is list and older:
+            return {name for name in older if type(name) is str}
+        return set(strings(option(self._config, key, Kind.LIST, []), key))
+
     def _chosen(self, counts: dict[str, int], noun: str) -> dict[str, Profile]:
-        included, excluded = (
-            set(strings(option(self._config, name, Kind.LIST, []), name))
-            for name in (f"include{noun}", f"exclude{noun}")
-        )
+        included, excluded = self._names(f"include{noun}"), self._names(f"exclude{noun}")
         names = (included & counts.keys() if included else counts.keys()) - excluded
         self._call.keep(2 * ELEMENT_BYTES * len(names))
         return {name: Profile(counts[name]) for name in sorted(names)}

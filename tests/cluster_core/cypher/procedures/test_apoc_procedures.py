@@ -226,6 +226,21 @@ async def test_properties_are_listed_by_labels_and_by_type(harbour):
     ]
 
 
+@pytest.mark.parametrize(
+    ("subject", "older", "newer", "name"),
+    [
+        ("node", "labels", "includeLabels", "Ship"),
+        ("node", "excludes", "excludeLabels", "Ship"),
+        ("rel", "rels", "includeRels", "TOWS"),
+    ],
+)
+async def test_meta_takes_the_older_option_names(harbour, subject, older, newer, name):
+    call = f"CALL apoc.meta.{subject}TypeProperties($config)"
+    found = await rows_of(harbour, call, config={older: [name]})
+    assert found == await rows_of(harbour, call, config={newer: [name]})
+    assert found != await rows_of(harbour, call, config={})
+
+
 async def test_a_schema_is_asserted(harbour):
     exists = """RETURN apoc.schema.node.indexExists('Pier', ['zone']),
         apoc.schema.node.constraintExists('Pier', ['zone']),
