@@ -122,7 +122,8 @@ def unknown_name(name: Name, text: str, start: int) -> Notification:
     kind = _UNKNOWN[of]
     description = f"{_ABSENCE[of]} `{spelling}`. Check its spelling."
     is_string = text.startswith(("'", '"'), start)
-    marks = "'\"" if is_string else ".{," if of == "key" else ":|&!"
+    is_key = of == "key" or text.startswith("{", start)
+    marks = "'\"" if is_string else ".{," if is_key else ":|&!"
     written = re.compile(rf"[{marks}][\s(]*+(`?{re.escape(spelling)})(?!\w)").search(text, start)
     position = _position(text, written.start(1) if written else start)
     return Notification(kind.code, kind.title, description, "WARNING", "UNRECOGNIZED", position)

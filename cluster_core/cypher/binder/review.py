@@ -136,6 +136,8 @@ class _Names:
                 self._created.update(("key", it) for it in _keys_in(part.value))
             case clauses.CallProcedure(name, [MapOf() as config]) if name.startswith("algo."):
                 self._read += _names_in_options(config)
+            case clauses.CallProcedure("gds.graph.project", [_, labels, types, *_]):
+                self._read += [*_selected("label", labels), *_selected("type", types)]
 
     def _note(self, names: Iterable[tuple[NameKind, str | None]], start: int) -> None:
         self._read += [(start, of, name) for of, name in names if name is not None]
@@ -158,9 +160,24 @@ def _names_in_options(config: MapOf) -> Iterator[tuple[int, NameKind, str]]:
     """Yield the literal names by which an algorithm selects its graph, with their offsets."""
     for option, value in zip(config.keys, config.values, strict=True):
         if (of := _NAMING_OPTIONS.get(option)) is not None:
-            for item in value.items if isinstance(value, ListOf) else [value]:
-                if isinstance(item, Constant) and type(item.value) is str and item.value != "*":
-                    yield item.start, of, item.value
+            yield from _selected(of, value)
+
+
+def _selected(of: NameKind, given: Expression) -> Iterator[tuple[int, NameKind, str]]:
+    """Yield the literal names in a string, a list or the map of a projection."""
+    if isinstance(given, Constant) and type(given.value) is str and given.value != "*":
+        yield given.start, of, given.value
+    elif isinstance(given, ListOf):
+        for item in given.items:
+            yield from _selected(of, item)
+    elif isinstance(given, MapOf):
+        for name, details in zip(given.keys, given.values, strict=True):
+            if not isinstance(details, MapOf):
+                yield from _selected(of, details)
+            elif of in (keys := [key.lower() for key in details.keys]):
+                yield from _selected(of, details.values[keys.index(of)])
+            elif name != "*":
+                yield given.start, of, name
 
 
 def _labels_in(labels: Labels | str) -> Iterator[str | None]:

@@ -167,3 +167,10 @@ async def test_a_failed_search_fails_no_statement(cluster, monkeypatch, searches
     for label in ("Shp", "Prt"):
         assert await told(cluster, f"MATCH (s:{label}) RETURN s") == []
     assert len(searches) == 1
+
+
+async def test_unknown_names_in_a_projection_are_reported(cluster):
+    types = "{CALS: {}, A: 'CALLS', B: {type: 'CALLS'}, C: {type: 'SAIL'}}"
+    statement = f"CALL gds.graph.project('g', ['Ship', 'Prot'], {types})"
+    result = await cluster.execute_cypher(statement, client=client())
+    assert marked(statement, result) == [("Labe", "Prot"), ("Rela", "CALS"), ("Rela", "SAIL")]
