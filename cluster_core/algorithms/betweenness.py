@@ -46,12 +46,12 @@ def betweenness_bytes(graph: EdgeList) -> int:
     return (32 + _LAYER_BYTES) * graph.nodes + lists + search
 
 
-def betweenness(graph: EdgeList, sources: Array) -> Steps[Array]:
+def betweenness(graph: EdgeList, sources: Array, *, simple: bool = True) -> Steps[Array]:
     """Return, for each node, its shares of the shortest paths from ``sources`` to other nodes.
 
-    Of parallel edges, only the lightest counts. Raises TooManyPaths.
+    With ``simple``, parallel edges make one path, and otherwise one each. Raises TooManyPaths.
     """
-    lists = yield from compressed(graph, simple=True)
+    lists = yield from compressed(graph, simple=simple)
     search = _breadth_first
     if lists.weights is not None:  # rounding must not absorb a weight, or paths could form cycles
         weights = np.maximum(lists.weights, lists.weights.sum() * 2.0**-52)

@@ -41,21 +41,28 @@ def leiden_bytes(graph: EdgeList, levels_max: int) -> int:
 
 
 def leiden(
-    graph: EdgeList, levels_max: int, tolerance: float, resolution: float, theta: float, seed: int
+    graph: EdgeList,
+    levels_max: int,
+    tolerance: float,
+    resolution: float,
+    theta: float,
+    seed: int,
+    initial: Array | None = None,
 ) -> Steps[Hierarchy]:
     """Return connected communities. Direction is ignored.
 
-    ``theta`` is the randomness of the refinement, in units of weight.
+    ``theta`` is the randomness of the refinement, in units of weight. Nodes start alone, or in
+    their ``initial`` communities.
     """
     matrix = yield from symmetric(graph)
     total = graph.edges if graph.weights is None else float(np.sort(graph.weights).sum())
     members, levels = np.arange(graph.nodes), list[Array]()
-    communities = np.arange(graph.nodes, dtype=np.int32)
+    communities = np.arange(graph.nodes, dtype=np.int32) if initial is None else initial
     for level in range(levels_max if matrix.nnz else 0):
         degrees, level_seed = matrix.sum(axis=1) * resolution**0.5, seed + level * _SWEEPS_MAX
         moves = move_nodes(matrix, degrees, communities, _SWEEPS_MAX, tolerance, level_seed)
         communities, gain = yield from moves
-        if gain:
+        if gain or (initial is not None and not levels):
             levels.append((yield from _connected(graph, communities.take(members))))
         temperature = min(theta / (2 * total), 1.0)
         parts = yield from _refined(matrix, degrees, communities, temperature, level_seed)

@@ -41,27 +41,32 @@ def louvain_bytes(graph: EdgeList, levels_max: int) -> int:
 
 
 def louvain(
-    graph: EdgeList, levels_max: int, sweeps_max: int, tolerance: float
+    graph: EdgeList,
+    levels_max: int,
+    sweeps_max: int,
+    tolerance: float,
+    initial: Array | None = None,
 ) -> Steps[list[Array]]:
     """Return the community of each node after each level, named after its lowest member.
 
     Direction is ignored. A level ends when a sweep gains at most ``tolerance`` in modularity, and
-    the algorithm ends when a level does.
+    the algorithm ends when a level does. Nodes start alone, or in their ``initial`` communities.
     """
     matrix = yield from symmetric(graph)
     members, levels = np.arange(graph.nodes), list[Array]()
     while matrix.nnz and len(levels) < levels_max:
-        alone, degrees = np.arange(matrix.shape[0], dtype=np.int32), matrix.sum(axis=1)
-        communities, gain = yield from move_nodes(matrix, degrees, alone, sweeps_max, tolerance)
-        if not gain:
+        start = np.arange(matrix.shape[0], dtype=np.int32) if initial is None else initial
+        degrees = matrix.sum(axis=1)
+        communities, gain = yield from move_nodes(matrix, degrees, start, sweeps_max, tolerance)
+        if not gain and initial is None:
             break
         communities = consecutive(communities)
         members = communities.take(members)
         levels.append(lowest_members(members))
-        if gain <= tolerance:
+        if gain <= tolerance and initial is None:
             break
-        matrix = yield from contracted(matrix, communities)
-    return levels or [members]
+        matrix, initial = (yield from contracted(matrix, communities)), None
+    return levels or [members if initial is None else lowest_members(initial)]
 
 
 def modularity(graph: EdgeList, communities: Array, resolution: float = 1.0) -> float:

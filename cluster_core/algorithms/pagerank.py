@@ -42,11 +42,13 @@ def pagerank(
     iterations_max: int,
     tolerance: float,
     sources: Array | None = None,
+    *,
+    is_tolerance_local: bool = False,
 ) -> Steps[Ranking]:
     """Return the score of each node. With ``sources``, random walks restart only at those.
 
     Each iteration passes on the last one's increase of the scores. A node without outgoing weight
-    passes on nothing.
+    passes on nothing. With ``is_tolerance_local``, nor does one whose increase is within it.
     """
     lists, ranks = layout
     matrix, increase = lists.matrix(), np.zeros(lists.nodes)
@@ -59,4 +61,6 @@ def pagerank(
         scores += increase
         if increase.max(initial=0) <= tolerance:
             return Ranking(scores.take(ranks), iteration, has_converged=True)
+        if is_tolerance_local:
+            increase *= increase > tolerance
     return Ranking(scores.take(ranks), iterations_max, has_converged=False)

@@ -1,18 +1,21 @@
-"""Triangle counting by masked sparse matrix products."""
+"""Triangle counting by masked sparse matrix products, and triangle listing."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import repeat
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.algorithms.graph import EdgeList, compressed
+from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.columns.arrays import Array, cuts
+from cluster_core.columns.adjacency import pair_keys
+from cluster_core.columns.arrays import Array, cuts, spread
 
-__all__ = ["triangle_counts", "triangle_counts_bytes"]
+__all__ = ["triangle_counts", "triangle_counts_bytes", "triangle_pages"]
+
+_PAGE_PATHS: Final = 2_000
 
 
 def triangle_counts_bytes(graph: EdgeList) -> int:
@@ -25,15 +28,8 @@ def triangle_counts(graph: EdgeList, degree_max: int | None = None) -> Steps[Arr
     A node with more than ``degree_max`` neighbours is left out, and gets -1. Each edge is directed
     toward its end of higher degree, so that no node has more than √(2 · edges) outgoing ones.
     """
-    graph = yield from _simple(graph)
-    degrees = sum(np.bincount(it, minlength=graph.nodes) for it in (graph.sources, graph.targets))
-    is_excluded = np.greater(degrees, graph.nodes if degree_max is None else degree_max)
-    graph = graph.where(~(is_excluded.take(graph.sources) | is_excluded.take(graph.targets)))
-    yield array_work(graph.edges)
-    is_upward = np.take(degrees, graph.sources) <= np.take(degrees, graph.targets)
-    lower = np.where(is_upward, graph.sources, graph.targets)
-    higher = np.where(is_upward, graph.targets, graph.sources)
-    upward = (yield from compressed(EdgeList(graph.nodes, lower, higher))).matrix(np.int32)
+    lists, is_excluded = yield from _upward(graph, degree_max)
+    upward = lists.matrix(np.int32)
     counts = np.zeros(graph.nodes, np.int64)
     for rows, closed in _closed_paths(upward, upward):  # the lowest and the highest corner
         counts[rows] += closed.sum(axis=1)
@@ -44,6 +40,37 @@ def triangle_counts(graph: EdgeList, degree_max: int | None = None) -> Steps[Arr
         yield array_work(4 * STEP_ITEMS)
     counts[is_excluded] = -1
     return counts
+
+
+def triangle_pages(graph: EdgeList, degree_max: int | None = None) -> Steps[Iterator[Array]]:
+    """Return lazy pages with the sorted corners of each triangle. A page may be empty."""
+    lists, _ = yield from _upward(graph, degree_max)
+    degrees = np.diff(lists.offsets)
+    sources = np.arange(graph.nodes, dtype=np.int32).repeat(degrees)
+    keys, onward = pair_keys(sources, lists.targets), degrees.take(lists.targets)
+
+    def page(edges: slice) -> Array:
+        owners, places = spread(lists.offsets.take(lists.targets[edges]), onward[edges])
+        lowest, highest = sources[edges].take(owners), lists.targets.take(places)
+        closing = pair_keys(lowest, highest)
+        is_closed = keys.take(keys.searchsorted(closing), mode="clip") == closing
+        corners = np.column_stack([lowest, lists.targets[edges].take(owners), highest])
+        return np.sort(corners[is_closed])
+
+    return map(page, cuts(onward, repeat(_PAGE_PATHS)))
+
+
+def _upward(graph: EdgeList, degree_max: int | None) -> Steps[tuple[Csr, Array]]:
+    """Return the edges toward higher degrees, and a mask of the nodes that are left out."""
+    graph = yield from _simple(graph)
+    degrees = sum(np.bincount(it, minlength=graph.nodes) for it in (graph.sources, graph.targets))
+    is_excluded = np.greater(degrees, graph.nodes if degree_max is None else degree_max)
+    graph = graph.where(~(is_excluded.take(graph.sources) | is_excluded.take(graph.targets)))
+    yield array_work(graph.edges)
+    is_upward = np.take(degrees, graph.sources) <= np.take(degrees, graph.targets)
+    lower = np.where(is_upward, graph.sources, graph.targets)
+    higher = np.where(is_upward, graph.targets, graph.sources)
+    return (yield from compressed(EdgeList(graph.nodes, lower, higher))), is_excluded
 
 
 def _simple(graph: EdgeList) -> Steps[EdgeList]:

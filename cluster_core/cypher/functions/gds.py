@@ -52,6 +52,13 @@ def _of_sets(whole: Callable[[int, int, int], int], *lists: list[Datum]) -> floa
     return common / max(whole(one.total(), other.total(), common), 1)
 
 
+def _jaccard(*lists: list[Datum]) -> float:
+    """Two empty sets are equal."""
+    if all(item is None for items in lists for item in items):
+        return 1.0
+    return _of_sets(lambda first, second, common: first + second - common, *lists)
+
+
 def _similarity(name: str, description: str, body: Callable[..., float]) -> Function:
     return Function(
         f"gds.similarity.{name}",
@@ -102,11 +109,7 @@ TABLE: Final = (
         "Euclidean similarity",
         partial(_of_vectors, lambda *ends: 1 / (1 + math.dist(*ends))),
     ),
-    _similarity(
-        "jaccard",
-        "Jaccard similarity",
-        partial(_of_sets, lambda one, other, common: one + other - common),
-    ),
+    _similarity("jaccard", "Jaccard similarity", _jaccard),
     _similarity(
         "overlap", "overlap coefficient", partial(_of_sets, lambda one, other, _: min(one, other))
     ),

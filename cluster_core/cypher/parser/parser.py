@@ -31,7 +31,7 @@ from cluster_core.cypher.parser.preamble import preamble, use_clause
 from cluster_core.cypher.parser.schema_parser import schema_command, shown, shown_schema
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING, TokenStream
 
-__all__ = ["ROWS_PER_TRANSACTION", "parse"]
+__all__ = ["ROWS_PER_TRANSACTION", "parse", "parse_expression"]
 
 ROWS_PER_TRANSACTION: Final = 1000
 """The default batch size of ``IN TRANSACTIONS``."""
@@ -42,6 +42,15 @@ _ORIGINS: Final = {("ALL",): None, ("BUILT", "IN"): True, ("USER", "DEFINED"): F
 def parse(text: str, tokens_max: int = TOKENS_MAX) -> Statement:
     """Parse a statement. Raises a CypherError with its offset, or TooLarge."""
     return _Parser(text, tokens_max).statement()
+
+
+def parse_expression(text: str) -> Expression:
+    """Parse a text that is one expression. Raises like :func:`parse`."""
+    parser = _Parser(text, TOKENS_MAX)
+    expression = parser.expression()
+    if parser.key != END:
+        raise parser.unexpected("an operator or the end")
+    return expression
 
 
 class _Parser(ExpressionParser):

@@ -56,7 +56,7 @@ class AttemptCatalog:
 
 
 async def undo_additions(graphs: NamedGraphs, activity: Activity, deadline: float) -> None:
-    """Try to remove the graphs, properties and types that a transaction has added.
+    """Try to remove the graphs, labels, properties and types that a transaction has added.
 
     Its driver runs it again after a conflict, and would find their names taken. A graph that has
     been changed in another way since stays as it is.

@@ -70,7 +70,7 @@ class Job(NamedTuple):
 
 
 class Algorithm(NamedTuple):
-    """A row of ``table.py``. Its job returns NodeValues, SimilarPairs or a PathTree."""
+    """A row of ``table.py``. Most jobs return NodeValues."""
 
     name: str
     description: str

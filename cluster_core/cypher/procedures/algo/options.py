@@ -31,17 +31,23 @@ class Selection(NamedTuple):
     """Keep the id and type of each relationship, for paths."""
     is_any_number: bool = False
     """A weight may be negative, and a missing one is NaN."""
+    skips_negative: bool = False
+    """In a named graph, a negative weight counts as 0."""
 
 
 class Options:
-    """Validated access to a configuration map. A null value stands for the default."""
+    """Validated access to a configuration map. Names ignore case, and null is the default."""
 
     def __init__(
         self, config: Mapping[str, Datum] | None, *names: str, is_gds: bool = False
     ) -> None:
         self.is_gds: Final = is_gds
         """True for a ``gds.*`` procedure, where an option must mean exactly what it does in GDS."""
-        self.given: Final = config or {}
+        spellings = {name.lower(): name for name in names}
+        self.given: Final = {
+            name if name in names else spellings.get(name.lower(), name): value
+            for name, value in (config or {}).items()
+        }
         self.used: Final[dict[str, Datum]] = {}
         """The options that have been read, with their defaults."""
         known = sorted(names)

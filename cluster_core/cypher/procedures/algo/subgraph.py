@@ -112,6 +112,10 @@ class Subgraph:
         """Return a row of these numeric properties for each node in ``rows``."""
         raise argument_error("node properties need a named graph: use gds.graph.project()")
 
+    def seeds(self, name: str) -> Array:
+        """Return an integer property of each node, or -1 where it is missing."""
+        raise argument_error("`seedProperty` needs a named graph: use gds.graph.project()")
+
     def ids(self, words: Array) -> list[EntityId]:
         ids = as_ids(words)
         return [self._temporary.get(it, it) for it in ids] if self._temporary else ids

@@ -20,6 +20,7 @@ from cluster_core.algorithms.graph import EdgeList, shuffled
 from cluster_core.algorithms.leiden import leiden, leiden_bytes
 from cluster_core.algorithms.louvain import louvain, louvain_bytes, modularity
 from cluster_core.algorithms.pagerank import pagerank, pagerank_bytes, pagerank_layout
+from cluster_core.algorithms.seeds import SEED_BYTES, inherited_ids, initial_groups
 from cluster_core.algorithms.similarity import (
     METRICS,
     Comparison,
@@ -27,7 +28,8 @@ from cluster_core.algorithms.similarity import (
     similar_pairs_bytes,
 )
 from cluster_core.algorithms.steps import Steps
-from cluster_core.algorithms.triangles import triangle_counts, triangle_counts_bytes
+from cluster_core.algorithms.traversal import breadth_first, breadth_first_bytes
+from cluster_core.algorithms.triangles import triangle_counts, triangle_counts_bytes, triangle_pages
 from cluster_core.columns.arrays import Array, gather
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.algo.jobs import (
@@ -43,7 +45,7 @@ from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.arguments import strings
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["BY_NODE", "DIJKSTRA", "NODE_SIMILARITY"]
+__all__ = ["BFS", "BY_NODE", "DIJKSTRA", "NODE_SIMILARITY", "TRIANGLES"]
 
 _NODE_OR_ID: Final = Kind.NODE | Kind.INTEGER | Kind.STRING
 _FACTOR_MAX: Final = 1e6
@@ -84,7 +86,13 @@ def _page_rank(options: Options) -> Job:
     def steps(given: Input) -> Steps[NodeValues]:
         build = pagerank_layout(given.graph)
         layout = yield from given.subgraph.layout((pagerank, orientation), build)
-        ranking = yield from pagerank(layout, damping, *limits, given.nodes.get("sourceNodes"))
+        ranking = yield from pagerank(
+            layout,
+            damping,
+            *limits,
+            given.nodes.get("sourceNodes"),
+            is_tolerance_local=options.is_gds,
+        )
         scores, divisor = _SCALERS[scaler if given.graph.nodes else "NONE"](ranking.scores)
         scores = scores / divisor if divisor else np.zeros(len(scores))
         iterations = setup + ranking.iterations
@@ -103,8 +111,9 @@ def _betweenness(options: Options) -> Job:
         graph = given.graph
         if graph.weights is not None and not graph.weights.all():
             raise argument_error("betweenness needs weights above 0")
+        sources = np.sort(shuffled(graph.nodes, seed)[:size])
         try:
-            found = yield from betweenness(graph, np.sort(shuffled(graph.nodes, seed)[:size]))
+            found = yield from betweenness(graph, sources, simple=not options.is_gds)
         except TooManyPaths:
             raise argument_error("two nodes have too many shortest paths to count them") from None
         is_undirected = orientation == "UNDIRECTED" or given.subgraph.is_symmetric
@@ -131,26 +140,39 @@ class _Groups:
         self._is_consecutive = options.flag("consecutiveIds")
         self._size_min = options.count(f"min{noun.title()}Size", 1)
         self._with_levels = noun == "community" and options.flag("includeIntermediateCommunities")
+        self._seed = options.given.get("seedProperty") and options.value(
+            "seedProperty", Kind.STRING
+        )
+        if self._seed and self._is_consecutive:
+            raise argument_error("use `seedProperty` or `consecutiveIds`, not both")
 
-    def of_components(self, groups: Array) -> NodeValues:
-        groups = self._renumbered(groups)
-        return NodeValues([groups], partial(self._sizes, groups), self._large_enough(groups))
+    def seed_bytes(self, subgraph: Subgraph) -> int:
+        return SEED_BYTES * subgraph.graph.nodes if self._seed else 0
+
+    def initial(self, given: Input) -> Array | None:
+        return initial_groups(given.subgraph.seeds(self._seed)) if self._seed else None
+
+    def of_components(self, given: Input, groups: Array) -> NodeValues:
+        ids = self._ids(given, groups)
+        return NodeValues([ids], partial(self._sizes, groups), self._large_enough(groups))
 
     def of_levels(
-        self, graph: EdgeList, levels: list[Array], resolution: float = 1.0, **more: Datum
+        self, given: Input, levels: list[Array], resolution: float = 1.0, **more: Datum
     ) -> NodeValues:
-        levels = list(map(self._renumbered, levels))
+        ids = [self._ids(given, level) for level in levels]
 
         def summary() -> dict[str, Datum]:
-            reached = [modularity(graph, level, resolution) for level in levels]
+            reached = [modularity(given.graph, level, resolution) for level in levels]
             progress = {"modularity": reached[-1], "modularities": reached}
             return self._sizes(levels[-1]) | progress | {"ranLevels": len(levels), **more}
 
-        columns = [levels[-1], np.stack(levels, axis=1) if self._with_levels else None]
+        columns = [ids[-1], np.stack(ids, axis=1) if self._with_levels else None]
         return NodeValues(columns, summary, self._large_enough(levels[-1]))
 
-    def _renumbered(self, groups: Array) -> Array:
-        """Number groups, which are named after their lowest members, from 0 if that is wanted."""
+    def _ids(self, given: Input, groups: Array) -> Array:
+        """Rename groups, which are named after their lowest members, as the options ask."""
+        if self._seed:
+            return inherited_ids(groups, given.subgraph.seeds(self._seed))
         if not self._is_consecutive:
             return groups
         return gather((groups == np.arange(len(groups))).cumsum() - 1, groups)
@@ -173,9 +195,9 @@ def _wcc(options: Options) -> Job:
     def steps(given: Input) -> Steps[NodeValues]:
         whole = given.graph
         graph = whole if threshold is None else whole.where(whole.weights > threshold)
-        return groups.of_components((yield from components.weak_components(graph)))
+        return groups.of_components(given, (yield from components.weak_components(graph)))
 
-    return Job(size_bytes, steps)
+    return Job(size_bytes, steps, feature_bytes=groups.seed_bytes)
 
 
 def _scc(options: Options) -> Job:
@@ -184,7 +206,7 @@ def _scc(options: Options) -> Job:
     def steps(given: Input) -> Steps[NodeValues]:
         build = components.strong_components_layout(given.graph)
         layout = yield from given.subgraph.layout(components.strong_components, build)
-        return groups.of_components((yield from components.strong_components(layout)))
+        return groups.of_components(given, (yield from components.strong_components(layout)))
 
     return Job(components.strong_components_bytes, steps)
 
@@ -194,9 +216,12 @@ def _louvain(options: Options) -> Job:
     limits = options.count("maxIterations", 10), options.number("tolerance", 1e-4)
 
     def steps(given: Input) -> Steps[NodeValues]:
-        return groups.of_levels(given.graph, (yield from louvain(given.graph, levels_max, *limits)))
+        levels = yield from louvain(given.graph, levels_max, *limits, groups.initial(given))
+        return groups.of_levels(given, levels)
 
-    return Job(partial(louvain_bytes, levels_max=levels_max), steps)
+    return Job(
+        partial(louvain_bytes, levels_max=levels_max), steps, feature_bytes=groups.seed_bytes
+    )
 
 
 def _leiden(options: Options) -> Job:
@@ -208,11 +233,11 @@ def _leiden(options: Options) -> Job:
         graph = given.graph
         theta_of_edges = 2 * theta if given.subgraph.is_symmetric else theta
         levels, is_done = yield from leiden(
-            graph, levels_max, tolerance, gamma, theta_of_edges, seed
+            graph, levels_max, tolerance, gamma, theta_of_edges, seed, groups.initial(given)
         )
-        return groups.of_levels(graph, levels, gamma, didConverge=is_done, nodeCount=graph.nodes)
+        return groups.of_levels(given, levels, gamma, didConverge=is_done, nodeCount=graph.nodes)
 
-    return Job(partial(leiden_bytes, levels_max=levels_max), steps)
+    return Job(partial(leiden_bytes, levels_max=levels_max), steps, feature_bytes=groups.seed_bytes)
 
 
 def _triangle_count(options: Options) -> Job:
@@ -226,6 +251,11 @@ def _triangle_count(options: Options) -> Job:
         )
 
     return Job(triangle_counts_bytes, steps)
+
+
+def _triangles(options: Options) -> Job:
+    degree_max = options.count("maxDegree", None)
+    return Job(triangle_counts_bytes, lambda given: triangle_pages(given.graph, degree_max))
 
 
 # Similarity and embeddings.
@@ -313,6 +343,20 @@ def _dijkstra(options: Options) -> Job:
     return Job(dijkstra_bytes, steps, orientation, nodes)
 
 
+def _bfs(options: Options) -> Job:
+    depth_max = options.count("maxDepth", -1, -1)
+    nodes = {
+        "sourceNode": options.required("sourceNode", _NODE_OR_ID),
+        "targetNodes": options.value("targetNodes", Kind.LIST | _NODE_OR_ID, []),
+    }
+
+    def steps(given: Input) -> Steps[Array]:
+        source = int(given.nodes["sourceNode"][0])
+        return breadth_first(given.graph, source, given.nodes["targetNodes"], depth_max)
+
+    return Job(breadth_first_bytes, steps, nodes=nodes)
+
+
 _I, _F, _B, _L, _M = Kind.INTEGER, Kind.FLOAT, Kind.BOOLEAN, Kind.LIST, Kind.MAP
 _WEIGHTED: Final = ("relationshipWeightProperty", "defaultWeight")
 _DIRECTED: Final = (*_WEIGHTED, "orientation")
@@ -330,7 +374,7 @@ _COMMUNITIES: Final = {
     "communityDistribution": _M,
 }
 _COMMUNITY_OPTIONS: Final = (
-    *(*_WEIGHTED, "maxLevels", "tolerance"),
+    *(*_WEIGHTED, "maxLevels", "tolerance", "seedProperty"),
     *("includeIntermediateCommunities", "consecutiveIds", "minCommunitySize"),
 )
 
@@ -356,7 +400,7 @@ BY_NODE: Final = (
         "wcc",
         "The weakly connected component of each node.",
         _wcc,
-        (*_WEIGHTED, "threshold", *_COMPONENT_OPTIONS),
+        (*_WEIGHTED, "threshold", "seedProperty", *_COMPONENT_OPTIONS),
         _COMPONENT,
         _COMPONENTS,
     ),
@@ -419,4 +463,10 @@ DIJKSTRA: Final = Algorithm(
     "The cheapest paths from one node.",
     _dijkstra,
     (*_DIRECTED, "sourceNode", "targetNode", "targetNodes"),
+)
+BFS: Final = Algorithm(
+    "bfs", "The nodes in breadth-first order.", _bfs, ("sourceNode", "targetNodes", "maxDepth")
+)
+TRIANGLES: Final = Algorithm(
+    "triangles", "The corners of each triangle.", _triangles, ("maxDegree",)
 )

@@ -39,6 +39,8 @@ _TYPE_LISTS: Final = ("undirectedRelationshipTypes", "inverseIndexedRelationship
 _NODE_BYTES: Final = 160
 _NAME_BYTES: Final = 500
 _ROW_WORK: Final = 6
+_QUERY_CHARACTERS_MAX: Final = 1_000
+"""All graphs of a database share one small catalog record."""
 
 
 @dataclass
@@ -88,6 +90,8 @@ class CypherProjection:
         options = Options(configuration, *JOB_OPTIONS, "readConcurrency", *_TYPE_LISTS)
         for key in _TYPE_LISTS:
             self._configuration[key] = strings(options.value(key, Kind.LIST, []), key)
+        text = self._call.store.graph_catalog().statement_text
+        self._configuration["query"] = text[:_QUERY_CHARACTERS_MAX]
         await catalog.require_new(self._call, name)
         self._name = name
 

@@ -23,7 +23,12 @@ import numpy as np
 from cluster_core.columns.arrays import Array, compute
 from cluster_core.common.named_graphs import GraphEntry, Part
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error
-from cluster_core.cypher.procedures.gds.graph import Graph, Relationships, degree_distribution
+from cluster_core.cypher.procedures.gds.graph import (
+    Graph,
+    Label,
+    Relationships,
+    degree_distribution,
+)
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
@@ -32,6 +37,7 @@ __all__ = [
     "Column",
     "Opened",
     "Schema",
+    "add_label",
     "add_property",
     "add_type",
     "create",
@@ -243,6 +249,20 @@ async def add_property(
         if name in schema.properties and not catalog.earlier(change):
             raise ProcedureCallFailed(f"Node property `{name}` already exists in the graph.")
         return schema.without_properties([name]).with_property(name, column, labels)
+
+    await update(call, opened, edit, parts)
+    catalog.record(change)
+
+
+async def add_label(call: Invocation, opened: Opened, name: str, members: Array) -> None:
+    """The label has all node properties of the graph."""
+    catalog, change = call.store.graph_catalog(), ("label", opened.entry.id, name)
+    (column,), parts = await _published(call, [members])
+
+    def edit(schema: Schema) -> Schema:
+        if name in schema.labels and not catalog.earlier(change):
+            raise ProcedureCallFailed(f"Node label `{name}` already exists in the graph.")
+        return replace(schema, labels=schema.labels | {name: Label(column, (*schema.properties,))})
 
     await update(call, opened, edit, parts)
     catalog.record(change)

@@ -1,4 +1,4 @@
-"""The procedures that stream, write and drop the properties and relationships of a named graph."""
+"""The procedures on the properties, labels and relationships of a named graph."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from cluster_core.cypher.procedures.gds.graph import (
     require_known,
     values_of,
 )
+from cluster_core.cypher.procedures.gds.node_filter import filtered_nodes
 from cluster_core.cypher.procedures.gds.projection import AGGREGATIONS, aggregated, selected_names
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
 from cluster_core.cypher.values import Datum, Kind
@@ -134,6 +135,32 @@ async def _drop_node_properties(
     result = {"graphName": name, "nodeProperties": dropped, "propertiesRemoved": removed}
     journal.record(change, result)
     return result
+
+
+# Labels.
+
+
+async def _label_nodes(
+    mode: str, call: Invocation, name: Datum, label: Datum, config: Datum
+) -> dict[str, Datum]:
+    if not label or label == "*":
+        raise argument_error("`nodeLabel` must be a name")
+    watch = Stopwatch(call)
+    opened, options = await _open(call, name, config, "nodeFilter", "writeConcurrency")
+    members = await filtered_nodes(call, opened.graph, options.required("nodeFilter", _S))
+    if mode == "write":
+        written = await stored.write_label(call, opened.graph, members.nonzero()[0], label)
+    else:
+        await catalog.add_label(call, opened, label, members)
+        written = int(members.sum())
+    return {
+        f"{mode}Millis": watch.lap(),
+        "graphName": name,
+        "nodeLabel": label,
+        "nodeLabelsWritten": written,
+        "nodeCount": len(members),
+        "configuration": options.used,
+    }
 
 
 # Relationships.
@@ -250,6 +277,7 @@ _LABELS: Final = {"nodeLabels": _S | _L, "configuration": _M}
 _TYPES: Final = {"relationshipTypes": _S | _L, "configuration": _M}
 _NODE_VALUE: Final = {"propertyValue": Kind.ANY, "nodeLabels": _L}
 _ENDS: Final = {"sourceNodeId": _I, "targetNodeId": _I, "relationshipType": _S}
+_LABELLED: Final = {"nodeLabel": _S, "nodeLabelsWritten": _I, "nodeCount": _I, "configuration": _M}
 _WRITTEN: Final = {"propertiesWritten": _I, "configuration": _M}
 
 TABLE: Final = (
@@ -283,6 +311,17 @@ TABLE: Final = (
         _drop_node_properties,
         "Removes node properties from a named graph.",
         {},
+    ),
+    *(
+        one_row(
+            f"gds.graph.nodeLabel.{mode}",
+            {**_GRAPH, "nodeLabel": _S, "configuration": _M},
+            {f"{mode}Millis": _I, **_GRAPH, **_LABELLED},
+            partial(_label_nodes, mode),
+            f"Labels the nodes that match a filter, in the {place}.",
+            **(stored.WRITES if mode == "write" else {}),
+        )
+        for mode, place in (("write", "database"), ("mutate", "named graph"))
     ),
     built_in(
         "gds.graph.relationships.stream",

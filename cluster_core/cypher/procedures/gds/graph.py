@@ -1,7 +1,7 @@
 """Named graph: a projection as immutable arrays, and the subgraphs that algorithms select from it.
 
 Nodes are numbered in the order of their ids. An undirected relationship is stored once. A missing
-value is NaN or the smallest integer, as in GDS, and a missing list consists of such values.
+value is NaN or the smallest integer, as in GDS, and such values pad lists to one length.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Final, Generic, TypeVar
 import numpy as np
 
 from cluster_core.algorithms.graph import WEIGHT_MAX, EdgeList
+from cluster_core.algorithms.seeds import SEED_MAX
 from cluster_core.columns.arrays import Array, compute
 from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error
@@ -35,6 +36,7 @@ __all__ = [
     "filled",
     "indexes_in",
     "is_missing",
+    "missing_items",
     "name_of",
     "node_ids",
     "node_indexes",
@@ -154,16 +156,24 @@ def filled(nodes: int, indexes: Array, values: Array) -> Array:
     return column
 
 
-def is_missing(values: Array) -> Array:
+def missing_items(values: Array) -> Array:
     mask: Array = np.isnan(values) if values.dtype.kind == "f" else values == INT_MIN
-    return mask if values.ndim == 1 else np.asarray(mask.any(axis=1))
+    return mask
+
+
+def is_missing(values: Array) -> Array:
+    if values.ndim == 1:
+        return missing_items(values)
+    return np.asarray(missing_items(values[:, :1]).any(axis=1))
 
 
 def values_of(column: Array) -> list[Datum]:
     """Convert to Cypher values. A missing list is null."""
     values: list[Datum] = column.tolist()
-    for row in is_missing(column).nonzero()[0].tolist() if column.ndim > 1 else ():
-        values[row] = None
+    if column.ndim > 1:
+        padding = missing_items(column).sum(axis=1)
+        for row in padding.nonzero()[0].tolist():
+            values[row] = values[row][: -padding[row]] or None
     return values
 
 
@@ -220,11 +230,11 @@ class Selected(Subgraph):
         require_known(selection.types or (), whole.types, "relationship type")
         types = list(whole.types if selection.types is None else selection.types)
         self.is_symmetric = all(whole.types[name].is_undirected for name in types)
-        self.graph = self._edges(types, selection.weight)
+        self.graph = self._edges(types, selection)
         self.columns["words"] = np.broadcast_to(np.uint64(0), self.graph.edges)
 
-    def _edges(self, types: list[str], weight: str | None) -> EdgeList:
-        count = len(self.nodes_in_whole)
+    def _edges(self, types: list[str], selection: Selection) -> EdgeList:
+        count, weight = len(self.nodes_in_whole), selection.weight
         numbers = np.full(len(self.whole.ids), -1, np.int32)
         numbers[self.nodes_in_whole] = np.arange(count)
         none = np.zeros(0, np.int32)
@@ -242,7 +252,7 @@ class Selected(Subgraph):
                 edges = edges.where((edges.sources >= 0) & (edges.targets >= 0))
             lists += [edges, edges.reversed()] if stored.is_undirected else [edges]
         _, sources, targets, all_weights = zip(*lists, strict=True)
-        weights = None if weight is None else _checked(weight, np.concatenate(all_weights))
+        weights = None if weight is None else _checked(selection, np.concatenate(all_weights))
         return EdgeList(count, np.concatenate(sources), np.concatenate(targets), weights)
 
     async def indexes_of(self, call: Invocation, given: Datum, name: str) -> Array:
@@ -260,10 +270,24 @@ class Selected(Subgraph):
         ]
         if any(is_missing(column).any() for column in columns):
             raise argument_error("a node lacks one of the `featureProperties`: project a default")
+        if any(missing_items(column).any() for column in columns):
+            raise argument_error("the lists in one of the `featureProperties` differ in length")
         return np.column_stack(columns)
 
+    def seeds(self, name: str) -> Array:
+        require_known([name], self.whole.properties, "node property")
+        if (column := self.whole.properties[name]).ndim == 1:
+            column = column.take(self.nodes_in_whole)
+            given = column[has_seed := ~is_missing(column)]
+            if ((given >= 0) & (given <= SEED_MAX) & (given == given.round())).all():
+                return np.where(has_seed, column, -1).astype(np.int64)
+        raise argument_error(f"the `seedProperty` must have integers from 0 to {SEED_MAX}")
 
-def _checked(name: str, weights: Array) -> Array:
+
+def _checked(selection: Selection, weights: Array) -> Array:
+    name = selection.weight
+    if selection.skips_negative:
+        weights[weights < 0] = 0
     if np.isnan(weights).any():
         raise argument_error(f"a relationship has no weight `{name}`: project a `defaultValue`")
     if len(bad := weights[(weights < 0) | (weights > WEIGHT_MAX)]):

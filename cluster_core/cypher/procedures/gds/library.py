@@ -10,7 +10,13 @@ from cluster_core.cypher.functions.gds import VERSION
 from cluster_core.cypher.procedures.arguments import present
 from cluster_core.cypher.procedures.gds import catalog, element_procedures, graph_procedures, modes
 from cluster_core.cypher.procedures.gds.aggregation import CypherProjection
-from cluster_core.cypher.procedures.gds.graph import indexes_in, is_missing, node_ids, require_known
+from cluster_core.cypher.procedures.gds.graph import (
+    indexes_in,
+    is_missing,
+    node_ids,
+    require_known,
+    values_of,
+)
 from cluster_core.cypher.procedures.gds.stored import nodes_by_id, prefetch_nodes
 from cluster_core.cypher.procedures.signatures import (
     Invocation,
@@ -53,7 +59,7 @@ async def _node_property(
     column = graph.properties[key][place]
     await call.spend(30 + column.size // 8)
     is_member = all(graph.labels[own].members[place] for own in labels)
-    return [column.tolist() if is_member and not is_missing(column)[0] else [None]]
+    return [values_of(column) if is_member and not is_missing(column)[0] else [None]]
 
 
 async def _exists(call: Invocation, name: Datum) -> Records:

@@ -1,7 +1,7 @@
 """The ``gds.<algorithm>.<mode>`` procedures, generated from the table of algorithms.
 
-An algorithm's result has one of three *forms*: values by node, pairs of nodes, or paths. A form
-knows how to stream, write and mutate its results.
+An algorithm's result has a *form*: values by node, pairs of nodes, paths, visits or triangles. A
+form knows how to stream, write and mutate its results.
 """
 
 from __future__ import annotations
@@ -25,7 +25,13 @@ from cluster_core.cypher.procedures.algo.jobs import (
     run_job,
 )
 from cluster_core.cypher.procedures.algo.options import Options
-from cluster_core.cypher.procedures.algo.table import BY_NODE, DIJKSTRA, NODE_SIMILARITY
+from cluster_core.cypher.procedures.algo.table import (
+    BFS,
+    BY_NODE,
+    DIJKSTRA,
+    NODE_SIMILARITY,
+    TRIANGLES,
+)
 from cluster_core.cypher.procedures.gds import catalog, paths, stored
 from cluster_core.cypher.procedures.gds.calls import (
     ESTIMATE,
@@ -49,9 +55,11 @@ from cluster_core.cypher.values import Datum, Kind
 __all__ = ["TABLE"]
 
 _I, _S = Kind.INTEGER, Kind.STRING
+_ARGUMENTS: Final = {"graphName": _S, "configuration": Kind.MAP}
 _PAGE: Final = 1_000
-_NEUTRAL: Final[dict[str, Datum]] = {"threshold": 0, "labelFilter": [], "seedProperty": ""}
+_NEUTRAL: Final[dict[str, Datum]] = {"threshold": 0, "labelfilter": [], "seedproperty": ""}
 """GDS reads these values as the absence of their option, and its client sends some of them."""
+_SKIPPING_NEGATIVE_WEIGHTS: Final = ("degree", "pageRank", "wcc")
 
 
 @dataclass(frozen=True)
@@ -97,6 +105,7 @@ class _Form(NamedTuple):
     """The column for the result of ``save``."""
     flags: tuple[str, ...] = ()
     """The further options of ``write``."""
+    modes: tuple[str, ...] = ("stream", "stats", "write", "mutate")
 
 
 # Values by node.
@@ -122,8 +131,10 @@ async def _save_values(run: _Run) -> int:
     if shown is not None:
         indexes, values = indexes[shown], values[shown]
     if run.mode == "write":
-        rows = np.arange(len(indexes))
-        return await stored.write_properties(run.call, graph, indexes, {name: values}, rows)
+        rows, is_seed = np.arange(len(indexes)), name == run.options.used.get("seedProperty")
+        return await stored.write_properties(
+            run.call, graph, indexes, {name: values}, rows, skips_equal=is_seed
+        )
     if len(indexes) < len(graph.ids):
         run.call.keep(len(graph.ids) * values.itemsize * max(values.shape[1:], default=1))
         values = await compute(values.size, partial(filled, len(graph.ids), indexes, values))
@@ -193,6 +204,26 @@ _PATHS: Final = _Form(
     _save_paths,
     "relationshipsWritten",
     ("writeNodeIds", "writeCosts"),
+    ("stream", "write", "mutate"),
+)
+_VISITS: Final = _PATHS._replace(
+    columns={"sourceNode": _I, "nodeIds": Kind.LIST, "path": Kind.PATH},
+    stream=lambda run: paths.stream_visits(run.call, run.subgraph, run.result),
+    save=lambda run: run.save(Relationships(run.result[:-1], run.result[1:], {})),
+    modes=("stream", "stats", "mutate"),
+)
+
+# Triangles.
+
+
+async def _stream_triangles(run: _Run) -> Pages:
+    for corners in run.result:
+        await run.call.spend(_PAGE)
+        yield run.subgraph.node_ids.take(corners).tolist()
+
+
+_CORNERS: Final = _VALUES._replace(
+    columns=dict.fromkeys(("nodeA", "nodeB", "nodeC"), _I), stream=_stream_triangles, modes=()
 )
 
 # Modes.
@@ -221,7 +252,7 @@ class _Mode:
         given = {
             name: value
             for name, value in (config or {}).items()
-            if name not in _NEUTRAL or value not in (None, _NEUTRAL[name])
+            if name.lower() not in _NEUTRAL or value not in (None, _NEUTRAL[name.lower()])
         }
         options = Options(
             given,
@@ -234,7 +265,7 @@ class _Mode:
             options.required(name, _S)
         for name in flags:
             options.flag(name)
-        if algorithm.name == "shortestPath.dijkstra" and not given.keys() & _TARGETS:
+        if algorithm.name == "shortestPath.dijkstra" and not options.given.keys() & _TARGETS:
             raise argument_error("this call needs the option `targetNodes`")
         job = algorithm.plan(options)
         for name in fixed:
@@ -244,7 +275,8 @@ class _Mode:
     async def run(self, call: Invocation, name: Datum, config: Datum) -> tuple[_Run, list[int]]:
         """Also return the milliseconds of the preparation and of the algorithm."""
         watch, (options, job) = Stopwatch(call), self.plan(config)
-        selection = options.selection()
+        skips_negative = self.algorithm.name in _SKIPPING_NEGATIVE_WEIGHTS
+        selection = options.selection()._replace(skips_negative=skips_negative)
         opened = await catalog.open_graph(call, name, options.value("username", _S))
         subgraph = await select(call, opened.graph, selection)
         prepared_ms, result = watch.lap(), await run_job(call, job, subgraph)
@@ -277,7 +309,7 @@ class _Mode:
 
     def procedures(self) -> Iterator[Procedure]:
         algorithm, form, mode = self.algorithm, self.form, self.mode
-        name, takes = f"gds.{algorithm.name}.{mode}", {"graphName": _S, "configuration": Kind.MAP}
+        name, takes = f"gds.{algorithm.name}.{mode}", _ARGUMENTS
         text = f"{algorithm.description} {_ACTIONS[mode]}"
         if mode == "stream":
             gives = {**form.columns, **algorithm.columns}
@@ -304,14 +336,24 @@ _SINGLE_SOURCE: Final = tuple(name for name in DIJKSTRA.options if name not in _
 _FORMS: Final = (
     *((algorithm, _VALUES) for algorithm in BY_NODE),
     (NODE_SIMILARITY, _PAIRS),
+    (BFS, _VISITS),
     (DIJKSTRA._replace(name="shortestPath.dijkstra"), _PATHS),
     (DIJKSTRA._replace(name="allShortestPaths.dijkstra", options=_SINGLE_SOURCE), _PATHS),
 )
 
-TABLE: Final = tuple(
-    procedure
-    for algorithm, form in _FORMS
-    for mode in _ACTIONS
-    if mode != "stats" or algorithm.summary
-    for procedure in _Mode(algorithm, form, mode).procedures()
+TABLE: Final = (
+    *(
+        procedure
+        for algorithm, form in _FORMS
+        for mode in form.modes
+        for procedure in _Mode(algorithm, form, mode).procedures()
+    ),
+    built_in(
+        "gds.triangles",
+        _ARGUMENTS,
+        _CORNERS.columns,
+        _Mode(TRIANGLES, _CORNERS, "stream").stream,
+        TRIANGLES.description,
+        {},
+    ),
 )

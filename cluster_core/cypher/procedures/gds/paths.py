@@ -1,19 +1,20 @@
-"""Shortest paths in a named graph, as GDS streams and writes them.
+"""Paths in a named graph, as GDS streams and writes them.
 
 A projected relationship need not be stored, so a path consists of virtual ones.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, repeat
 from typing import Final
 
 import numpy as np
 
 from cluster_core.algorithms.dijkstra import PathTree
+from cluster_core.columns.arrays import Array
 from cluster_core.cypher.functions.apoc.virtual import virtual_relationship
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.gds import stored
@@ -21,7 +22,7 @@ from cluster_core.cypher.procedures.gds.graph import Selected
 from cluster_core.cypher.procedures.signatures import Invocation, Pages
 from cluster_core.cypher.values import Datum, Kind, Node, Path
 
-__all__ = ["COLUMNS", "stream", "write"]
+__all__ = ["COLUMNS", "stream", "stream_visits", "write"]
 
 COLUMNS: Final = {
     **dict.fromkeys(("index", "sourceNode", "targetNode"), Kind.INTEGER),
@@ -32,6 +33,7 @@ COLUMNS: Final = {
 }
 _PAGE_HOPS: Final = 1_000
 _HOP_WORK: Final = 15
+_ID_BYTES: Final = 48
 
 
 async def _routes(
@@ -72,22 +74,36 @@ async def stream(call: Invocation, subgraph: Selected, tree: PathTree) -> Pages:
             records: list[tuple[Datum, ...]] = []
             for route in routes:
                 ids, costs = subgraph.node_ids.take(route).tolist(), tree.costs.take(route).tolist()
-                path = await _path(call, list(map(nodes.get, route)), costs)
+                hops = ({"cost": after - before} for before, after in pairwise(costs))
+                path = await _path(call, list(map(nodes.get, route)), f"PATH_{index}", hops)
                 records.append((index, ids[0], ids[-1], costs[-1], ids, costs, path))
                 index += 1
             yield records
 
 
-async def _path(call: Invocation, found: list[Node | None], costs: list[float]) -> Path | None:
+async def stream_visits(call: Invocation, subgraph: Selected, visits: Array) -> Pages:
+    """Yield the only row of a traversal, whose path links the nodes in the order of the visits."""
+    call.keep(_ID_BYTES * len(visits))
+    ids, path = subgraph.node_ids.take(visits).tolist(), None
+    if "path" in call.yielded:
+        call.keep(2 * ELEMENT_BYTES * len(visits))
+        nodes: list[Node | None] = []
+        for begin in range(0, len(visits), _PAGE_HOPS):
+            page = subgraph.nodes_in_whole.take(visits[begin : begin + _PAGE_HOPS])
+            nodes += await stored.nodes_at(call, subgraph.whole, page)
+        path = await _path(call, nodes, "NEXT", repeat({}))
+    yield [(ids[0], ids, path)]
+
+
+async def _path(
+    call: Invocation, found: list[Node | None], name: str, hops: Iterable[dict[str, Datum]]
+) -> Path | None:
     """Return None if a node is not in the database."""
     if len(nodes := [node for node in found if node is not None]) < len(found):
         return None
     relationships = []
-    for hop, (source, target) in enumerate(pairwise(nodes)):
-        properties = {"cost": costs[hop + 1]}
-        relationships.append(
-            virtual_relationship(call.functions, source, f"PATH_{hop}", properties, target)
-        )
+    for (source, target), properties in zip(pairwise(nodes), hops, strict=False):
+        relationships.append(virtual_relationship(call.functions, source, name, properties, target))
         await call.spend(_HOP_WORK)
     return Path(nodes, relationships)
 

@@ -14,7 +14,13 @@ from cluster_core.cypher.ids import as_integer_id
 from cluster_core.cypher.procedures.algo.jobs import page_rows
 from cluster_core.cypher.procedures.arguments import storable
 from cluster_core.cypher.procedures.gds.catalog import last_opened
-from cluster_core.cypher.procedures.gds.graph import Graph, Relationships, indexes_in, is_missing
+from cluster_core.cypher.procedures.gds.graph import (
+    Graph,
+    Relationships,
+    indexes_in,
+    is_missing,
+    values_of,
+)
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Node
@@ -26,6 +32,7 @@ __all__ = [
     "nodes_at",
     "nodes_by_id",
     "prefetch_nodes",
+    "write_label",
     "write_properties",
     "write_relationships",
 ]
@@ -105,7 +112,13 @@ def _batches(call: Invocation, count: int, page_size: int) -> Iterator[list[slic
 
 
 async def write_properties(
-    call: Invocation, graph: Graph[Array], indexes: Array, columns: Mapping[str, Array], rows: Array
+    call: Invocation,
+    graph: Graph[Array],
+    indexes: Array,
+    columns: Mapping[str, Array],
+    rows: Array,
+    *,
+    skips_equal: bool = False,
 ) -> int:
     """Set properties of the nodes at ``indexes`` from ``rows`` of ``columns``, and count them."""
 
@@ -114,13 +127,33 @@ async def write_properties(
         for page in pages:
             nodes = await nodes_at(call, graph, indexes[page])
             for node, values in zip(nodes, _maps(columns, rows[page], len(nodes)), strict=True):
-                if node is not None and values:
+                if node is None or not values:
+                    continue
+                if not (skips_equal and values.items() <= node.current_properties().items()):
                     call.store.set_properties(node, await storable(call, values))
                     written += len(values)
         return written
 
     total = 0
     for pages in _batches(call, len(indexes), page_rows([*columns.values()])):
+        total += await in_batch(call, partial(write, pages), pages[-1].stop - pages[0].start)
+    return total
+
+
+async def write_label(call: Invocation, graph: Graph[Array], indexes: Array, name: str) -> int:
+    """Add a label to the nodes at ``indexes``, and count them."""
+
+    async def write(pages: list[slice], call: Invocation) -> int:
+        written = 0
+        for page in pages:
+            for node in filter(None, await nodes_at(call, graph, indexes[page])):
+                call.store.set_labels(node, add=[name])
+                written += 1
+                await call.spend(_WRITE_WORK)
+        return written
+
+    total = 0
+    for pages in _batches(call, len(indexes), _PAGE):
         total += await in_batch(call, partial(write, pages), pages[-1].stop - pages[0].start)
     return total
 
@@ -173,6 +206,6 @@ def _maps(columns: Mapping[str, Array], page: slice | Array, count: int) -> list
     maps: list[dict[str, Datum]] = [{} for _ in range(count)]
     for name, column in columns.items():
         rows = (~is_missing(column[page])).nonzero()[0]
-        for row, value in zip(rows.tolist(), column[page][rows].tolist(), strict=True):
+        for row, value in zip(rows.tolist(), values_of(column[page][rows]), strict=True):
             maps[row][name] = value
     return maps

@@ -283,7 +283,7 @@ async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        ("algo.pageRank({dampingfactor: 0.5})", "did you mean `dampingFactor`"),
+        ("algo.pageRank({dampinFactor: 0.5})", "did you mean `dampingFactor`"),
         ("algo.scc({orientation: 'REVERSE'})", "no option `orientation`: use concurrency, "),
         ("algo.pageRank({dampingFactor: 1})", "at least 0 and less than 1, not 1"),
         ("algo.pageRank({tolerance: 0.0 / 0})", "not nan"),

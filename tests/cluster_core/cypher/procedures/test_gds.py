@@ -82,9 +82,15 @@ async def test_all_modes_give_the_values_of_the_algo_procedure(node, algorithm):
     name, column = algorithm.name, next(iter(algorithm.columns))
     config = WEIGHTED if "relationshipWeightProperty" in algorithm.options else {}
     config = config | ({"embeddingDimension": 4} if name == "fastRP" else {})
+    config |= {"tolerance": 0} if name == "pageRank" else {}
     direct = f"CALL algo.{name}($config) YIELD node, {column} RETURN node.i, {column}"
     own = {"nodeLabels": "N"} | ({"maxIterations": 19} if name == "pageRank" else {})
     expected = await rows_of(node, direct, config=config | own)
+    if name == "betweenness":  # algo.* ignores parallel relationships
+        await rows_of(node, "CALL gds.graph.drop('g')")
+        types = {"R": {"properties": "w", "aggregation": "MIN"}}
+        await rows_of(node, "CALL gds.graph.project('g', 'N', $types)", types=types)
+    edges = len({tuple(edge[:2]) for edge in EDGES} if name == "betweenness" else EDGES)
     stream = (
         f"CALL gds.{name}.stream('g', $config) YIELD nodeId, {column} RETURN {NUMBER}, {column}"
     )
@@ -101,7 +107,7 @@ async def test_all_modes_give_the_values_of_the_algo_procedure(node, algorithm):
     written = "MATCH (n:N) WITH n, n.result AS result REMOVE n.result RETURN n.i, result"
     assert dict(await rows_of(node, written)) == dict(expected)
     estimate = await row_of(node, f"CALL gds.{name}.stats.estimate('g', $config)", config=config)
-    assert (estimate["relationshipCount"], estimate["bytesMax"] > 1_000) == (len(EDGES), True)
+    assert (estimate["relationshipCount"], estimate["bytesMax"] > 1_000) == (edges, True)
 
 
 async def test_page_rank_gives_the_score_in_the_manual_of_gds(node):
@@ -112,6 +118,8 @@ async def test_page_rank_gives_the_score_in_the_manual_of_gds(node):
     stats = await row_of(node, "CALL gds.pageRank.stats('site')")
     assert (stats["ranIterations"], stats["didConverge"]) == (20, False)
     assert stats["centralityDistribution"]["max"] == pytest.approx(3.215681999884452, abs=1e-12)
+    stats = await row_of(node, "CALL gds.pageRank.stats('site', {tolerance: 0.1})")
+    assert stats["centralityDistribution"]["max"] == pytest.approx(1.5812450669583336, abs=1e-12)
 
 
 async def test_an_undirected_projection_gives_the_results_of_networkx(node):
@@ -127,6 +135,10 @@ async def test_an_undirected_projection_gives_the_results_of_networkx(node):
         assert dict(await rows_of(node, statement)) == pytest.approx(expected)
     triangles = await row_of(node, "CALL gds.triangleCount.stats('u')")
     assert triangles["globalTriangleCount"] == sum(nx.triangles(graph).values()) // 3
+    corners = """CALL gds.triangles('u') YIELD nodeA, nodeB, nodeC
+        RETURN [n IN gds.util.asNodes([nodeA, nodeB, nodeC]) | n.i]"""
+    cliques = sorted(sorted(nodes) for nodes in nx.enumerate_all_cliques(graph) if len(nodes) == 3)
+    assert sorted(sorted(row[0]) for row in await rows_of(node, corners)) == cliques
     components = await row_of(node, "CALL gds.scc.stats('u')")
     assert components["componentCount"] == nx.number_connected_components(graph)
     statement = """CALL gds.leiden.stream('u') YIELD nodeId, communityId
@@ -192,6 +204,7 @@ async def test_the_aggregating_function_builds_the_same_graph(node):
     native, aggregated = [
         await row_of(node, "CALL gds.graph.list($name)", name=name) for name in "gc"
     ]
+    assert aggregated["configuration"]["query"] == statement
     assert native["schemaWithOrientation"] == aggregated["schemaWithOrientation"]
     config = WEIGHTED | {
         "embeddingDimension": 8,
@@ -262,9 +275,10 @@ async def test_shortest_paths_are_streamed_written_and_added(node):
     expected = nx.single_source_dijkstra_path_length(graph, 1)
     call = "MATCH (n:N {i: 1}) CALL gds.allShortestPaths.dijkstra"
     given = "sourceNode: n, relationshipWeightProperty: 'w'"
-    statement = f"""{call}.stream('g', {{{given}}}) YIELD totalCost, nodeIds, costs, path
+    statement = f"""{call}.stream('g', {{{given}}}) YIELD index, totalCost, nodeIds, costs, path
         RETURN last(nodes(path)).i, totalCost, nodes(path) = gds.util.asNodes(nodeIds)
-            AND [hop IN relationships(path) | hop.cost] = costs[1..], path"""
+            AND [hop IN relationships(path) | [type(hop), hop.cost]] =
+                [i IN range(1, length(path)) | ['PATH_' + index, costs[i] - costs[i - 1]]], path"""
     rows = await rows_of(node, statement)
     assert {row[0]: row[1] for row in rows if row[2]} == expected
     for mode, more in (("write", ", writeCosts: true"), ("mutate", "")):
@@ -273,6 +287,108 @@ async def test_shortest_paths_are_streamed_written_and_added(node):
     assert {b: cost for _, b, cost in await edges_of(node, "g", "totalCost")} == expected
     written = "MATCH ()-[r:PATH]->(b) WITH b, r, r.costs AS costs DELETE r RETURN b.i, costs[-1]"
     assert dict(await rows_of(node, written)) == expected
+
+
+async def project_numbers(node, edges, values=()):
+    """Make the graph ``x`` of sources, targets and weights. ``values`` are the property ``p``."""
+    statement = """UNWIND $edges AS e RETURN gds.graph.project('x', e[0], e[1], {
+        sourceNodeProperties: {p: $values[e[0]]}, targetNodeProperties: {p: $values[e[1]]},
+        relationshipProperties: {w: coalesce(e[2], 1)}})"""
+    await rows_of(node, statement, edges=edges, values=list(values))
+
+
+async def streamed(node, name, config):
+    return [row[1] for row in await rows_of(node, f"CALL gds.{name}.stream('x', $c)", c=config)]
+
+
+@pytest.mark.parametrize("config", [{}, WEIGHTED])
+async def test_betweenness_counts_each_parallel_relationship(node, config):
+    await project_numbers(node, [[0, 1]] * 3 + [[1, 3], [0, 2], [2, 3]])
+    assert await streamed(node, "betweenness", config) == [0, 0.75, 0.25, 0]
+    assert await rows_of(node, "CALL gds.triangles('x')") == []
+
+
+async def test_negative_weights_are_skipped_or_refused(node):
+    await project_numbers(node, [[0, 1, 2], [0, 2, -5]])
+    assert await streamed(node, "degree", WEIGHTED) == [2, 0, 0]
+    assert await streamed(node, "pageRank", WEIGHTED) == pytest.approx([0.15, 0.2775, 0.15])
+    assert await streamed(node, "wcc", WEIGHTED | {"threshold": 1}) == [0, 0, 2]
+    with pytest.raises(CypherError, match="not -5"):
+        await streamed(node, "allShortestPaths.dijkstra", WEIGHTED | {"sourceNode": 0})
+
+
+async def test_option_names_ignore_case(node):
+    project = "CALL gds.graph.project('x', 'N', {S: {TYPE: 'R', Orientation: 'UNDIRECTED'}})"
+    assert (await row_of(node, project))["relationshipCount"] == 2 * len(EDGES)
+    stats = await row_of(node, "CALL gds.pageRank.stats('x', {maxiterations: 3})")
+    assert stats["ranIterations"] == stats["configuration"]["maxIterations"] == 3
+
+
+@pytest.mark.parametrize("name", ["wcc", "louvain", "leiden"])
+async def test_groups_inherit_their_seeds(node, name):
+    triangles = [[first + i, first + (i + 1) % 3] for first in (0, 3, 6) for i in range(3)]
+    await project_numbers(node, triangles, [42, 42, None, 9, 7, 9])
+    assert await streamed(node, name, {"seedProperty": "p"}) == [42] * 3 + [7] * 3 + [49] * 3
+
+
+@pytest.mark.parametrize("name", ["louvain", "leiden"])
+@pytest.mark.parametrize("seeds", [[5, 5, 5, 8, 8, 8], [8, 5, 5, 5, 8, 8]])
+async def test_seeds_decide_between_equally_good_communities(node, name, seeds):
+    await project_numbers(node, [[i, (i + 1) % 6] for i in range(6)], seeds)
+    assert await streamed(node, name, {"seedProperty": "p"}) == seeds
+
+
+async def test_the_larger_part_of_a_split_component_keeps_its_seed(node):
+    await project_numbers(node, [[0, 1], [2, 3], [3, 4]], [5] * 5)
+    assert await streamed(node, "wcc", {"seedProperty": "p"}) == [6, 6, 5, 5, 5]
+
+
+async def test_only_changed_seeds_are_written(node):
+    await rows_of(node, "CREATE (:S {p: 4})-[:T]->(:S)")
+    await rows_of(node, "CALL gds.graph.project('x', {S: {properties: 'p'}}, 'T')")
+    row = await row_of(node, "CALL gds.wcc.write('x', {seedProperty: 'p', writeProperty: 'p'})")
+    values = await rows_of(node, "MATCH (n:S) WITH n, n.p AS p DETACH DELETE n RETURN p")
+    assert (row["nodePropertiesWritten"], values) == (1, [[4], [4]])
+
+
+@pytest.mark.parametrize("item", [3, 0.5])
+async def test_lists_may_differ_in_length(node, item):
+    await rows_of(node, "CREATE (:S {p: [1, 2, $item]}), (:S {p: [$item]})", item=item)
+    await rows_of(node, "CALL gds.graph.project('x', {S: {properties: 'p'}}, [])")
+    assert sorted(await streamed(node, "graph.nodeProperty", "p"), key=len) == [
+        [item],
+        [1, 2, item],
+    ]
+    await rows_of(node, "CALL gds.graph.nodeProperties.write('x', {p: 'q'})")
+    same = "MATCH (n:S) WHERE n.q = n.p = gds.util.nodeProperty('x', n, 'p') DELETE n RETURN 1"
+    assert len(await rows_of(node, same)) == 2
+    with pytest.raises(CypherError, match="differ in length"):
+        await streamed(node, "fastRP", {"embeddingDimension": 4, "featureProperties": ["p"]})
+
+
+async def test_a_list_with_nan_is_missing_and_not_shortened(node):
+    await project_numbers(node, [[0, 1], [2, 3]], [[1.0, math.nan], [2.0], []])
+    assert await streamed(node, "graph.nodeProperty", "p") == [None, [2.0], None, None]
+
+
+async def test_breadth_first_search_stops_at_a_depth_or_a_target(node):
+    await project_numbers(node, [[0, 1], [0, 1], [0, 2], [1, 4], [2, 3], [3, 0], [5, 0]])
+    for config, count in (({}, 5), ({"maxDepth": 1}, 3), ({"targetNodes": [3, 4]}, 4)):
+        assert await streamed(node, "bfs", config | {"sourceNode": 0}) == [[0, 1, 2, 4, 3][:count]]
+    mutate = "CALL gds.bfs.mutate('x', {sourceNode: 0, mutateRelationshipType: 'B'})"
+    assert (await row_of(node, mutate))["relationshipsWritten"] == 4
+    statement = """MATCH (n:N {i: 1}) CALL gds.bfs.stream('g', {sourceNode: n}) YIELD nodeIds, path
+        RETURN nodes(path) = gds.util.asNodes(nodeIds), type(relationships(path)[0])"""
+    assert await rows_of(node, statement) == [[True, "NEXT"]]
+
+
+async def test_filtered_nodes_get_a_label(node):
+    mutate = "CALL gds.graph.nodeLabel.mutate('g', 'Low', {nodeFilter: '-1 < n.i <= 2.5'})"
+    row = await row_of(node, mutate)
+    assert (row["nodeLabelsWritten"], row["nodeCount"]) == (3, 18)
+    config = {"nodeFilter": "n:Low AND NOT n.i = 1 OR n.i >= 17"}
+    await rows_of(node, "CALL gds.graph.nodeLabel.write('g', 'X', $config)", config=config)
+    assert sorted(await rows_of(node, "MATCH (n:X) REMOVE n:X RETURN n.i")) == [[0], [2], [17]]
 
 
 async def test_concurrent_mutations_all_take_effect(node):
@@ -295,6 +411,7 @@ async def test_a_statement_that_the_server_runs_again_repeats_its_changes(node, 
     for statement in (
         "CALL gds.graph.project('again', 'N', 'R')",
         "CALL gds.degree.mutate('again', {mutateProperty: 'd'})",
+        "CALL gds.graph.nodeLabel.mutate('again', 'X', {nodeFilter: '*'})",
         "CALL gds.graph.nodeProperties.drop('again', 'd')",
         "CALL gds.graph.relationships.drop('again', 'R')",
         "CALL gds.graph.drop('again')",
@@ -352,6 +469,7 @@ async def test_a_graph_belongs_to_its_user_and_its_database(node):
     for statement, client in (
         ("CALL gds.degree.write('g', {writeProperty: 'd'})", reader),
         ("CALL gds.graph.nodeProperties.write('g', 'd')", reader),
+        ("CALL gds.graph.nodeLabel.write('g', 'X', {nodeFilter: '*'})", reader),
         ("RETURN gds.util.asNode(1)", client_with("ada", "access")),
         ("RETURN gds.graph.project('x', 1, 2)", client_with("ada", "access")),
     ):
@@ -388,7 +506,12 @@ async def test_a_graph_belongs_to_its_user_and_its_database(node):
         ("CALL gds.pageRank.stream('g', {orientation: 'REVERSE'})", "no option `orientation`"),
         ("CALL gds.pageRank.stream('g', {nodeLabels: ['Person']})", "no label `Person`: it has N"),
         ("CALL gds.degree.stream('g', {relationshipWeightProperty: 'minus'})", "no `R` property"),
-        ("CALL gds.louvain.stream('g', {seedProperty: 'i'})", "no option `seedProperty`"),
+        ("CALL gds.louvain.stream('g', {seedProperty: 'v'})", "must have integers"),
+        ("CALL gds.wcc.stream('g', {seedProperty: 'i', consecutiveIds: true})", "not both"),
+        ("CALL algo.wcc({seedProperty: 'i'})", "needs a named graph"),
+        ("CALL gds.graph.nodeLabel.mutate('g', 'N', {nodeFilter: '*'})", "already exists"),
+        ("CALL gds.graph.nodeLabel.write('g', 'X', {nodeFilter: 'n.v > 1'})", "of numbers"),
+        ("CALL gds.graph.nodeLabel.write('g', 'X', {nodeFilter: 'n:N RETURN 1'})", "not valid"),
         ("CALL gds.shortestPath.dijkstra.stream('g', {sourceNode: 1})", "`targetNodes`"),
         ("CALL gds.allShortestPaths.dijkstra.stream('g', {sourceNode: 1})", "not in the graph"),
     ],
@@ -403,6 +526,7 @@ async def test_the_plain_functions(server):
     calls = ", ".join(f"gds.similarity.{name}([3, 4, 0], [4, 3.0, null])" for name in names)
     expected = [24 / 25, 23 / 26, 2 / 3, 1, math.sqrt(2), 1 / (1 + math.sqrt(2))]
     assert await rows_of(server, f"RETURN {calls}") == [pytest.approx(expected)]
+    assert await value_of(server, "RETURN gds.similarity.jaccard([], [])") == 1
     statement = "RETURN gds.util.isFinite(gds.util.NaN()), gds.util.isInfinite(gds.util.infinity())"
     assert await rows_of(server, statement) == [[False, True]]
     listed = await rows_of(server, "CALL gds.list('gds.version') YIELD type RETURN type")
