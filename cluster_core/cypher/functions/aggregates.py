@@ -73,29 +73,48 @@ class _Sum(Accumulator):
             self._total += _number(value)
         self._count += 1
 
-    def add_total(self, total: float, count: int) -> None:
-        """Add the sum of ``count`` numbers."""
-        self.add(total)
-        self._count += count - 1
-
     def state(self) -> list[Datum]:
         """An integer total may exceed 64 bits, so it is written as text."""
         return [str(self._total) if type(self._total) is int else self._total, self._count]
 
     def merge(self, total: Datum, count: int) -> None:
+        """Add the sum of ``count`` values."""
         if count:
-            self.add_total(int(total) if type(total) is str else total, count)
+            _Sum.add(self, int(total) if type(total) is str else total)
+            self._count += count - 1
 
     def result(self) -> Datum:
         return integer(self._total) if type(self._total) is int else self._total
 
 
 class _Mean(_Sum):
-    __slots__ = ()
+    """The mean of equal numbers is that number, which dividing their rounded sum can miss."""
+
+    __slots__ = ("_common",)
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._common: Datum = None
+        """The value of all rows, if they are known to be equal."""
+
+    def add(self, value: Datum, /, *_: Datum) -> None:
+        if value is not None:
+            self._common = value if not self._count or value == self._common else None
+            super().add(value)
+
+    def state(self) -> list[Datum]:
+        return [*super().state(), self._common]
+
+    def merge(self, total: Datum, count: int, common: Datum = None) -> None:
+        if count:
+            self._common = common if not self._count or common == self._common else None
+            super().merge(total, count)
 
     def result(self) -> Datum:
         if type(self._total) is Duration:
             return divide(self._total, self._count)
+        if self._common is not None:
+            return self._common + 0.0
         return self._total / self._count if self._count else None
 
 
@@ -167,8 +186,9 @@ class _Deviation(Accumulator):
             self._squares += distance * (value - self._mean)
 
     def add_all(self, values: list[Datum], /, *_: Datum) -> None:
-        _number(values[0])
-        mean = sum(values) / len(values)
+        first = _number(values[0])
+        are_equal = first == values[-1] and values.count(first) == len(values)
+        mean = first if are_equal else sum(values) / len(values)
         spread = math.dist(values, [mean] * len(values))
         self.merge(len(values), mean, spread * spread)
 
@@ -180,7 +200,7 @@ class _Deviation(Accumulator):
         if count:
             total, distance = self._count + count, mean - self._mean
             self._squares += squares + self._count * distance * distance * count / total
-            self._count, self._mean = total, self._mean + distance * count / total
+            self._count, self._mean = total, self._mean + distance * (count / total)
 
     def result(self) -> float:
         if self._count < 2:
@@ -227,6 +247,13 @@ class _Percentile(Accumulator):
 
 
 class _PartialSum(_Sum):
+    __slots__ = ()
+
+    def result(self) -> Datum:
+        return self.state()
+
+
+class _PartialMean(_Mean):
     __slots__ = ()
 
     def result(self) -> Datum:
@@ -301,7 +328,7 @@ PHASES: Final = {
     "min": ("min", "min"),
     "max": ("max", "max"),
     "sum": ("partial sum", "merged sum"),
-    "avg": ("partial sum", "merged avg"),
+    "avg": ("partial avg", "merged avg"),
     "stdev": ("partial stdev", "merged stdev"),
     "stdevp": ("partial stdev", "merged stdevp"),
 }
@@ -311,6 +338,7 @@ PHASE_AGGREGATES: Final = {
     aggregate.name: aggregate
     for aggregate in (
         Aggregate("partial sum", (_SUMMED,), Kind.LIST, start=_PartialSum),
+        Aggregate("partial avg", (_SUMMED,), Kind.LIST, start=_PartialMean),
         Aggregate("partial stdev", (_N,), Kind.LIST, start=partial(_PartialDeviation, 0)),
         *(
             replace(whole, name=f"merged {whole.name.lower()}", start=partial(_Merged, whole.start))

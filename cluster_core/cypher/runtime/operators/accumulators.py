@@ -20,6 +20,7 @@ from cluster_core.columns.arrays import EMPTY, Array, compute
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Aggregate
+from cluster_core.cypher.functions.aggregates import PHASE_AGGREGATES
 from cluster_core.cypher.runtime.context import (
     BATCH,
     BULKY,
@@ -62,6 +63,7 @@ __all__ = ["Counts", "IdSets", "State", "state_of"]
 RUN_ROWS_MIN: Final = 64
 _ACCUMULATOR_BYTES: Final = 200
 _MEMBER_BYTES: Final = 100
+_SAMPLE_ROWS: Final = 512
 
 
 class State(ABC):
@@ -274,7 +276,7 @@ class _Numeric(_Accumulators):
         """Fold ``data`` into the values, or return False if the arrays cannot do that exactly."""
 
     @abstractmethod
-    def _merge(self, accumulator: Any, value: float, count: int) -> None: ...
+    def _merge(self, group: int, value: float, count: int) -> None: ...
 
     @abstractmethod
     def _finished(self, values: Array, counts: Array) -> Vector | None: ...
@@ -291,7 +293,7 @@ class _Numeric(_Accumulators):
         columns = used.tolist(), values.take(used).tolist(), counts.take(used).tolist()
         for group, value, count in zip(*columns, strict=True):
             try:
-                self._merge(self._of(group, value), value, count)
+                self._merge(group, value, count)
             except CypherError as error:
                 raise error.at(self._start) from None
             await self._run.spend(2)
@@ -319,11 +321,11 @@ class _Sums(_Numeric):
             _add_at(self._values, groups, count, data)
         return True
 
-    def _merge(self, accumulator: Any, value: float, count: int) -> None:
-        accumulator.add_total(value, count)
+    def _merge(self, group: int, value: float, count: int) -> None:
+        self._of(group, value).merge(value, count)
 
     def _finished(self, values: Array, counts: Array) -> Vector | None:
-        if self._function.name == "partial sum":
+        if self._function.name in PHASE_AGGREGATES:
             return None
         is_integral = values.dtype.kind == "i"
         if self._function.name == "sum":  # the sum of no floats is the integer 0
@@ -331,6 +333,46 @@ class _Sums(_Numeric):
         if is_integral and magnitude(values) > EXACT_MAX:
             return None
         return Numbers(values / np.maximum(counts, 1), counts == 0)
+
+
+class _Means(_Sums):
+    """Also finds the groups whose floats are all equal, since that float is their exact mean.
+
+    A group's bounds are kept up only until they differ, which the first rows usually show.
+    """
+
+    _lows = _highs = np.zeros(0)
+
+    async def _fold(self, groups: Array, count: int, data: Array) -> bool:
+        if data.dtype.kind == "f":
+            self._lows = await self._grown(self._lows, count, np.inf)
+            self._highs = await self._grown(self._highs, count, -np.inf)
+            for rows in slice(_SAMPLE_ROWS), slice(_SAMPLE_ROWS, None):
+                self._widen(groups[rows], count, data[rows])
+        return await super()._fold(groups, count, data)
+
+    def _widen(self, groups: Array, count: int, data: Array) -> None:
+        if count <= len(groups):
+            is_open = self._lows[:count] >= self._highs[:count]
+            if not is_open.any():
+                return
+            if 4 * np.count_nonzero(is_open) < count:
+                rows = is_open.take(groups).nonzero()[0]
+                groups, data = groups.take(rows), data.take(rows)
+        with np.errstate(invalid="ignore"):
+            np.minimum.at(self._lows, groups, data)
+            np.maximum.at(self._highs, groups, data)
+
+    def _merge(self, group: int, value: float, count: int) -> None:
+        are_equal = type(value) is float and self._lows[group] == self._highs[group]
+        self._of(group, value).merge(value, count, float(self._lows[group]) if are_equal else None)
+
+    async def results(self, begin: int, end: int) -> Vector:
+        means = await super().results(begin, end)
+        if type(means) is Numbers:
+            lows = self._lows[begin:end]
+            np.copyto(means.data[: len(lows)], lows + 0.0, where=lows == self._highs[begin:end])
+        return means
 
 
 class _Extremes(_Numeric):
@@ -356,8 +398,8 @@ class _Extremes(_Numeric):
         (np.minimum if is_min else np.maximum).at(self._values, groups, data)
         return True
 
-    def _merge(self, accumulator: Any, value: float, count: int) -> None:
-        accumulator.add(value)
+    def _merge(self, group: int, value: float, count: int) -> None:
+        self._of(group, value).add(value)
 
     def _finished(self, values: Array, counts: Array) -> Vector:
         return Numbers(values, counts == 0)
@@ -430,7 +472,8 @@ class _Collections(_Accumulators):
 
 _STATES: Final = {
     "sum": _Sums,
-    "avg": _Sums,
+    "avg": _Means,
+    "partial avg": _Means,
     "partial sum": _Sums,
     "min": _Extremes,
     "max": _Extremes,
