@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 from cluster_core.cypher import comparison, normal_forms, operators
 from cluster_core.cypher.binder.bound_tree import IdComparison
 from cluster_core.cypher.dynamic_labels import label_names
-from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.errors import CypherError, ValidationFailed, type_error
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.ids import refuse_numbers
 from cluster_core.cypher.parser import expressions
@@ -18,12 +18,13 @@ from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 from cluster_core.graph.model.temporal import Duration
 
-__all__ = ["Closure", "closure_of", "label_test", "reader_of"]
+__all__ = ["ERROR_WORK", "Closure", "closure_of", "label_test", "reader_of"]
 
 Closure: TypeAlias = Callable[[Row, ExecutionContext], Datum]
 """Evaluates an expression for one row. Raises NotLoaded if it needs an unloaded record."""
 Parts: TypeAlias = Callable[[Expression], Closure]
 
+ERROR_WORK: Final = 20
 _LIST_END: Final = 2**63 - 1
 _SHORT_LIST: Final = 16
 _TEMPORAL_WORK: Final = 30
@@ -288,21 +289,31 @@ def _is_normalized(expression: expressions.IsNormalized, part: Parts) -> Closure
 
 
 def _connective(expression: expressions.Connective, part: Parts) -> Closure:
+    """An operand that decides ``AND`` or ``OR`` overrides all errors except a guard's."""
     operands, start = [part(operand) for operand in expression.operands], expression.start
     deciding = {"AND": False, "OR": True}.get(expression.operator)
 
     def connected(row: Row, run: ExecutionContext) -> Datum:
         outcome: bool | None = deciding is False
+        deferred = None
         for operand in operands:
-            value = operand(row, run)
-            if value is None:
-                outcome = None
-            elif value is deciding:
-                return value
-            elif type(value) is not bool:
-                raise type_error(f"a condition must be a boolean, not {kind_of(value)}").at(start)
-            elif deciding is None and outcome is not None:
-                outcome ^= value
+            try:
+                value = operand(row, run)
+                if value is None:
+                    outcome = None
+                elif value is deciding:
+                    return value
+                elif type(value) is not bool:
+                    operators.truth(value)
+                elif deciding is None and outcome is not None:
+                    outcome ^= value
+            except ValidationFailed:
+                raise
+            except CypherError as error:
+                deferred = deferred or error.at(start).detached()
+                run.work += ERROR_WORK
+        if deferred is not None:
+            raise deferred.detached()
         return outcome
 
     return connected

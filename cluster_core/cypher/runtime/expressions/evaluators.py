@@ -31,7 +31,7 @@ from cluster_core.cypher.runtime.context import (
     Row,
     Rows,
 )
-from cluster_core.cypher.runtime.expressions.closures import Closure
+from cluster_core.cypher.runtime.expressions.closures import ERROR_WORK, Closure
 from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector
@@ -39,7 +39,6 @@ from cluster_core.cypher.values import Datum, Element, NotLoaded
 
 KERNEL_ROWS_MIN: Final = 64
 """For fewer rows of Python objects, a closure is faster than array kernels."""
-_ERROR_WORK: Final = 20
 _LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
 
 
@@ -65,7 +64,7 @@ class Evaluator(ABC):
         try:
             return await self.column(run, rows)
         except CypherError as error:
-            await run.spend(_ERROR_WORK)
+            await run.spend(ERROR_WORK)
             if len(rows) == 1:
                 return [error.detached()]
         return [(await self.outcomes(run, [row]))[0] for row in rows]

@@ -14,7 +14,7 @@ from cluster_core.columns import properties, ticks
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.view import Gathered
-from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.expressions.cached_lists import cached_lists, column_vector
@@ -341,7 +341,10 @@ class LabelTest(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ShortCircuit(BatchEvaluator):
-    """``AND`` or ``OR``. An operand has no effect, not even an error, on rows already decided."""
+    """``AND`` or ``OR``. An error, except a guard's, counts only in a row that no operand decides.
+
+    An operand that fails is therefore put off, and repeated for the rows that the others leave.
+    """
 
     operands: list[Evaluator]
     deciding: bool
@@ -352,26 +355,60 @@ class ShortCircuit(BatchEvaluator):
         return all(it.is_vectorized for it in self.operands)
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
-        decided = np.zeros(len(batch), np.bool_)
-        unknown: Array | None = None
+        decided, unknown = np.zeros(len(batch), np.bool_), np.zeros(len(batch), np.bool_)
+        failed: list[tuple[Evaluator, CypherError]] = []
         for operand in self.operands:
-            if not (left := len(batch) - int(np.count_nonzero(decided))):
-                break
+            error = await self._apply(operand, run, batch, decided, unknown)
+            if error is not None:
+                failed.append((operand, error))
+        if len(failed) > 1 and len(batch) > 1:  # each may decide the rows in which another fails
+            for operand, _ in failed:
+                await self._decide_by_row(operand, run, batch, decided)
+        for operand, first_error in failed:
+            if not decided.any():
+                raise first_error.detached()
+            if error := await self._apply(operand, run, batch, decided, unknown):
+                raise error.detached()
+        return Numbers(decided == self.deciding, unknown & ~decided if unknown.any() else None)
+
+    async def _apply(
+        self,
+        operand: Evaluator,
+        run: ExecutionContext,
+        batch: Batch,
+        decided: Array,
+        unknown: Array,
+    ) -> CypherError | None:
+        """Mark the rows that ``operand`` decides or leaves unknown, or return its error."""
+        if not (left := len(batch) - int(np.count_nonzero(decided))):
+            return None
+        try:
             places, vector = await _for_open_rows(operand, run, batch, decided, left)
             if type(vector) is Scalar and vector.value is (not self.deciding):
-                continue
-            try:
-                is_true, nulls = truths(vector)
-            except CypherError as error:
-                raise error.at(self.start) from None
-            deciding = (
-                is_true if self.deciding else ~(is_true if nulls is None else is_true | nulls)
-            )
-            decided[places] |= deciding
-            if nulls is not None:
-                unknown = np.zeros(len(batch), np.bool_) if unknown is None else unknown
-                unknown[places] |= nulls
-        return Numbers(decided == self.deciding, None if unknown is None else unknown & ~decided)
+                return None
+            is_true, nulls = truths(vector)
+        except ValidationFailed:
+            raise
+        except CypherError as error:
+            return error.at(self.start).detached()
+        decided[places] |= (
+            is_true if self.deciding else ~(is_true if nulls is None else is_true | nulls)
+        )
+        if nulls is not None:
+            unknown[places] |= nulls
+        return None
+
+    async def _decide_by_row(
+        self, operand: Evaluator, run: ExecutionContext, batch: Batch, decided: Array
+    ) -> None:
+        undecided = (~decided).nonzero()[0]
+        for begin in range(0, len(undecided), BATCH):
+            places = undecided[begin : begin + BATCH]
+            outcomes = await operand.outcomes(run, batch.take(places).rows())
+            for outcome in outcomes:
+                if isinstance(outcome, ValidationFailed):
+                    raise outcome.detached()
+            decided[places] = [outcome is self.deciding for outcome in outcomes]
 
 
 async def _for_open_rows(
