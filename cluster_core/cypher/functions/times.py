@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.temporal import arithmetic, constructors
 from cluster_core.cypher.values import KINDS, Datum, Kind
@@ -26,14 +26,26 @@ def _function(
     *,
     optional: int = 0,
     needs_context: bool = False,
+    takes_null: bool = False,
 ) -> Function:
     def body(*arguments: Datum) -> Datum:
         try:
             return make(*arguments)
+        except constructors.MissingPart as error:
+            raise type_error(f"{name}(): {error}") from None
         except ValueError as error:
             raise argument_error(f"{name}(): {error}") from None
 
-    return Function(name, takes, gives, optional, body=body, needs_context=needs_context)
+    return Function(
+        name, takes, gives, optional, body=body, needs_context=needs_context, takes_null=takes_null
+    )
+
+
+def _parsed(name: str, text: str) -> Datum:
+    try:
+        return from_text(name, text)
+    except ValueError as error:
+        raise CypherError("SyntaxError", "InvalidArgumentValue", f"{name}(): {error}") from None
 
 
 def _of_instants(name: str) -> Iterator[Function]:
@@ -42,7 +54,7 @@ def _of_instants(name: str) -> Iterator[Function]:
         if source is None:
             return constructors.now(name, now_ns)
         if type(source) is str:
-            return from_text(name, source)
+            return _parsed(name, source)
         return (constructors.from_map if type(source) is dict else constructors.converted)(
             name, source, now_ns
         )
@@ -50,11 +62,13 @@ def _of_instants(name: str) -> Iterator[Function]:
     def now(context: FunctionContext, zone: str = "Z") -> Instant:
         return constructors.now(name, context.now_ms * _MILLISECOND_NS, zone_from_text(zone))
 
-    def truncate(
-        context: FunctionContext, unit: str, value: Datum = None, fields: Datum = None
-    ) -> Instant:
+    def truncate(context: FunctionContext, unit: str | None, *rest: Datum) -> Instant | None:
         now_ns = context.now_ms * _MILLISECOND_NS
-        return constructors.truncated(name, unit, value or zoned(now_ns, 0), fields or {}, now_ns)
+        value: Datum = rest[0] if rest else zoned(now_ns, 0)
+        fields: Datum = rest[1] if len(rest) > 1 else None
+        if unit is None or value is None:
+            return None
+        return constructors.truncated(name, unit, value, fields or {}, now_ns)
 
     gives = KINDS[TEMPORAL_TYPES[name]]
     sources = Kind.STRING | Kind.MAP | Kind.INSTANT
@@ -64,14 +78,16 @@ def _of_instants(name: str) -> Iterator[Function]:
             f"{name}.{clock}", (Kind.STRING,), gives, now, optional=1, needs_context=True
         )
     takes = (Kind.STRING, Kind.INSTANT, Kind.MAP)
-    yield _function(f"{name}.truncate", takes, gives, truncate, optional=2, needs_context=True)
+    yield _function(
+        f"{name}.truncate", takes, gives, truncate, optional=2, needs_context=True, takes_null=True
+    )
 
 
 def _duration(source: Datum) -> Datum:
     if type(source) is Duration:
         return source
     return (
-        from_text("duration", source)
+        _parsed("duration", source)
         if type(source) is str
         else constructors.duration_from_map(source)
     )

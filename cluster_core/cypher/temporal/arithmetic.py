@@ -6,7 +6,7 @@ noon is therefore noon, but 24 hours after it is not if the clocks changed in be
 
 from __future__ import annotations
 
-from math import isfinite
+from math import isfinite, isinf
 
 from cluster_core.cypher.temporal.components import Parts, parts_of
 from cluster_core.graph.model.temporal import (
@@ -59,6 +59,8 @@ def negated(value: Duration) -> Duration:
 
 
 def scaled(value: Duration, times: float = 1, divided_by: float = 1) -> Duration:
+    if isinf(divided_by):
+        return Duration()
     if not (isfinite(times) and isfinite(divided_by) and divided_by):
         raise ValueError("a duration must be finite")
     from fractions import Fraction
@@ -68,6 +70,8 @@ def scaled(value: Duration, times: float = 1, divided_by: float = 1) -> Duration
 
 
 def between(first: Instant, second: Instant) -> Duration:
+    if isinstance(first, LocalTime | Time) or isinstance(second, LocalTime | Time):
+        return in_seconds(first, second)
     start, end = _comparable(first, second)
     months = _months(start, end)
     days = _days(_on_calendar(start, months, 0), end)

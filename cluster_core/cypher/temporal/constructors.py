@@ -33,10 +33,10 @@ from cluster_core.graph.model.temporal.days import (
     week_date,
 )
 from cluster_core.graph.model.temporal.parsing import Amount, amount_of, duration_of, nanos_of
-from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS, split
 from cluster_core.graph.model.temporal.zones import Zone, zone_from_text
 
-__all__ = ["converted", "duration_from_map", "from_map", "now", "truncated"]
+__all__ = ["MissingPart", "converted", "duration_from_map", "from_map", "now", "truncated"]
 
 Fields: TypeAlias = dict[str, Any]
 """Components by lower-case name."""
@@ -54,6 +54,12 @@ _KNOWN: Final = {
     "datetime": _OF_DATE | _OF_TIME | {*_OTHERS, "timezone", *_EPOCH_NS},
 }
 _ZONED: Final = ("time", "datetime")
+_SYNONYMS: Final = {"weekday": "dayofweek", "quarterday": "dayofquarter"}
+_FOR_NULL: Final = dict.fromkeys(_OF_DATE, 1) | dict.fromkeys(("year", *_OF_TIME), 0)
+
+
+class MissingPart(ValueError):
+    """A type lacks the component or unit that is asked of it."""
 
 
 def now(name: str, now_ns: int, zone: Zone = 0) -> Instant:
@@ -73,7 +79,7 @@ def from_map(name: str, given: dict[str, Any], now_ns: int) -> Instant:
     if fields.keys() == {"timezone"}:
         return now(name, now_ns, fields["timezone"])
     if zone is not None and name not in _ZONED:
-        raise ValueError(f"a {name} has no time zone")
+        raise MissingPart(f"a {name} has no time zone")
     start = _start(fields)
     if zone is None or start.zone is None:
         return _built(name, fields, start if zone is None else start._replace(zone=zone), now_ns)
@@ -101,14 +107,15 @@ def truncated(name: str, unit: str, value: Instant, given: dict[str, Any], now_n
     elif unit in _FIRST_DAYS and "date" in name and start.days is not None:
         start = start._replace(days=_FIRST_DAYS[unit](start.days), nanos=0)
     else:
-        raise ValueError(f"a {name} cannot be truncated to {unit[:80]!r}")
+        raise MissingPart(f"a {name} cannot be truncated to {unit[:80]!r}")
     if "timezone" in fields:
         start = start._replace(zone=fields["timezone"], offset_s=None)
     return _built(name, fields, start, now_ns)
 
 
 def _first_of_years(years: int) -> Callable[[int], int]:
-    return lambda days: days_of(civil(days)[0] // years * years)
+    """As in Neo4j, a negative year is truncated toward zero."""
+    return lambda days: days_of(split(civil(days)[0], years)[0] * years)
 
 
 _FIRST_DAYS: Final[dict[str, Callable[[int], int]]] = {
@@ -125,16 +132,20 @@ _FIRST_DAYS: Final[dict[str, Callable[[int], int]]] = {
 
 def _require(what: str, value: Instant, *, has: int | None) -> int:
     if has is None:
-        raise ValueError(f"there is no {what} in a {value.name}")
+        raise MissingPart(f"there is no {what} in a {value.name}")
     return has
 
 
 def _fields(name: str, given: dict[str, Any]) -> Fields:
     fields: Fields = {}
     for written, value in given.items():
-        key = written.lower()
+        key = _SYNONYMS.get(written.lower(), written.lower())
         if key not in _KNOWN[name]:
-            raise ValueError(f"a {name} has no {written[:80]!r}")
+            refusal = MissingPart if key in (*_KNOWN["datetime"], "weekyear") else ValueError
+            raise refusal(f"a {name} has no {written[:80]!r}")
+        if value is None and key in _FOR_NULL:
+            fields[key] = _FOR_NULL[key]
+            continue
         if key == "timezone":
             fits, wanted = type(value) is str, "a string"
         elif key in _OTHERS:
@@ -185,7 +196,7 @@ def _built(name: str, fields: Fields, start: Parts, now_ns: int) -> Instant:
 def _days(fields: Fields, start: int | None) -> int:
     named = [pair for pair in (*_CALENDARS, ("ordinalday",)) if not fields.keys().isdisjoint(pair)]
     if len(named) > 1:
-        raise ValueError("only one of month, week, quarter and ordinalDay can specify the day")
+        raise MissingPart("only one of month, week, quarter and ordinalDay can specify the day")
     unit = named[0][0] if named else "month"
     if start is None:
         _require_larger(fields, "year", *(named[0] if named else ()))

@@ -51,21 +51,22 @@ _DATE: Final = r"""
     (?P<year> \d{4} | [+-]\d{1,9}(?![\dWQ]) )
     (?: -(?P<month>\d\d?) (?: -(?P<day>\d\d?) )?
       | (?P<short_month>\d\d) (?P<short_day>\d\d)?
-      | -?W(?P<week>\d\d) (?: -?(?P<weekday>\d) )?
+      | -?W(?P<week>\d\d?) (?: -?(?P<weekday>\d) )?
       | -?Q(?P<quarter>\d) (?: -?(?P<quarter_day>\d\d?) )?
       | -?(?P<ordinal>\d{3}) )?"""
 _TIME: Final = r"""
-    (?P<hour>\d\d | \d(?=:))
+    (?P<hour>\d\d | \d(?!\d))
     (?: :?(?P<minute>\d\d | (?<=:)\d(?!\d))
         (?: :?(?P<second>\d\d | (?<=:)\d) (?: [.,](?P<fraction>\d{1,9}) )? )? )?"""
 _OFFSET: Final = r"(?P<offset> Z | [+-][\d:]{2,8} )?"
-_ZONE: Final = r"(?: \[ (?P<zone>[A-Za-z][\w/+ -]{1,63}) \] )?"
+_ZONE: Final = r"(?: \[ (?P<zone>[A-Za-z][\w/+: -]{1,63}) \] )?"
 _AMOUNT: Final = r"([+-]?\d{1,20}(?:[.,]\d{1,20})?)"
 _DURATION: Final = rf"""
     ([+-]?) P (?!$)
     (?: (?:{_AMOUNT}Y)? (?:{_AMOUNT}M)? (?:{_AMOUNT}W)? (?:{_AMOUNT}D)?
         (?: T (?!$) (?:{_AMOUNT}H)? (?:{_AMOUNT}M)? (?:{_AMOUNT}S)? )?
-      | (\d{{4}}) -?(\d\d) ()-?(\d\d) (?: T (\d\d) :?(\d\d) :?(\d\d(?:[.,]\d{{1,9}})?) )? )"""
+      | (?: (\d{{4}}) -?(\d\d) ()-?(\d\d) )?
+        (?: T (\d\d) :?(\d\d) (?: :?(\d\d(?:[.,]\d{{1,9}})?) )? )? )"""
 
 _USUAL_DATE: Final = r"\d{4}-\d\d-\d\d"
 _USUAL_TIME: Final = r"T(?:[01]\d|2[0-3]):\d\d(?::\d\d(?:\.(\d{1,9}))?)?"
@@ -93,7 +94,7 @@ def from_text(name: str, text: str) -> Temporal:
 
 @cache
 def _matcher(form: str) -> Callable[[str], re.Match[str] | None]:
-    return re.compile(form, re.ASCII | re.VERBOSE).fullmatch
+    return re.compile(form, re.ASCII | re.IGNORECASE | re.VERBOSE).fullmatch
 
 
 def _from_usual_text(name: str, text: str) -> Temporal | None:
@@ -183,7 +184,7 @@ def _datetime(match: re.Match[str]) -> DateTime:
 
 def _duration(match: re.Match[str]) -> Duration:
     sign = -1 if match[1] == "-" else 1
-    texts = match.groups("")[8:] if match[9] else match.groups("")[1:8]
+    texts = match.groups("")[8:] if match[9] or match[13] else match.groups("")[1:8]
     years, months, weeks, days, hours, minutes, seconds = (
         sign * (amount_of(text) if "." in text or "," in text else int(text or 0)) for text in texts
     )

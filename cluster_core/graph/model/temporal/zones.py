@@ -19,18 +19,21 @@ __all__ = ["Zone", "abbreviation", "placed", "zone_from_text", "zoned"]
 Zone: TypeAlias = int | str
 """An offset in seconds ahead of UTC, or an IANA time zone name."""
 
-_OFFSET: Final = re.compile(r"([+-])(\d\d)(?::?([0-5]\d)(?::?([0-5]\d))?)?", re.ASCII)
+_OFFSET: Final = re.compile(
+    r"(?:(?:GMT|UTC?)(?=...:))?([+-])(\d\d)(?::?([0-5]\d)(?::?([0-5]\d))?)?", re.ASCII
+)
 _FIRST_S: Final = days_of(1000) * DAY_S
 _LAST_S: Final = days_of(9000) * DAY_S
 
 
 def zone_from_text(text: str) -> Zone:
     """Parse a zone such as ``Z``, ``+01:00``, ``-0130`` or ``Europe/Stockholm``."""
-    if text == "Z":
+    if text in ("Z", "z"):
         return 0
     match = _OFFSET.fullmatch(text)
     if match is None:
         name = text.replace(" ", "_")  # as in 'America/New York'
+        name = _names().get(name.lower(), name)
         _rules(name)
         return name
     hours, minutes, seconds = (int(part or 0) for part in match.groups()[1:])
@@ -89,7 +92,7 @@ def _rules(name: str) -> tzinfo:
     from importlib.resources import files  # deferred: 10 ms with zoneinfo, and rarely needed
     from zoneinfo import ZoneInfo
 
-    if name not in _names():
+    if _names().get(name.lower()) != name:
         raise ValueError(
             f"{name[:80]!r} is not a time zone; use a form like '+01:00' or 'Europe/Stockholm'"
         )
@@ -98,7 +101,8 @@ def _rules(name: str) -> tzinfo:
 
 
 @cache
-def _names() -> frozenset[str]:
+def _names() -> dict[str, str]:
+    """Return the names of all zones, by their lower-case form."""
     from importlib.resources import files
 
-    return frozenset(files("tzdata").joinpath("zones").read_text().split())
+    return {name.lower(): name for name in files("tzdata").joinpath("zones").read_text().split()}

@@ -177,7 +177,7 @@ async def test_instants_are_converted_to_a_zone(zone):
 @pytest.mark.slow
 def test_no_zone_changes_its_offset_twice_within_a_day():
     """The kernels rely on this. Only the library's Python version shows the transitions."""
-    for name in zones._names():
+    for name in zones._names().values():
         with files("tzdata").joinpath(f"zoneinfo/{name}").open("rb") as file:
             rules = _zoneinfo.ZoneInfo.from_file(file)
         assert all(later - earlier > 86_400 for earlier, later in pairwise(rules._trans_utc)), name

@@ -69,7 +69,7 @@ def _first_of_week_year(days: Array) -> Array:
 
 
 def _first_of_years(years: int) -> Callable[[Array], Array]:
-    return lambda days: days_of(civil(days)[0] // years * years)
+    return lambda days: days_of((year := civil(days)[0]) - np.fmod(year, years))
 
 
 def _first_of_quarter(days: Array) -> Array:

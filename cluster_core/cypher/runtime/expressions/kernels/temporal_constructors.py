@@ -188,7 +188,7 @@ def _entries(maps: Maps) -> dict[str, Vector]:
 
 
 def _amounts(entries: dict[str, Vector]) -> dict[str, Array] | None:
-    """Return None unless all entries are integers. A null among them is an error."""
+    """Return None unless all entries are integers, and none is null."""
     amounts = {}
     for key, vector in entries.items():
         if (data := _integers(vector)) is None or np.any(vector.nulls()):
