@@ -34,7 +34,7 @@ __all__ = [
 ]
 
 _NUMBERS: Final = frozenset((int, float))
-_WRITTEN: Final = (str, int, float, Temporal)
+_WRITTEN: Final = (str, int, float, Temporal, Point)
 _TIME_OF_DAY: Final = re.compile(r"(\d\d:\d\d)(:\d\d)?(\.\d+)?")
 
 
@@ -120,12 +120,14 @@ def modulo(left: Datum, right: Datum) -> Datum:
 def power(left: Datum, right: Datum) -> Datum:
     if type(left) not in _NUMBERS or type(right) not in _NUMBERS:
         return _no_result("^", left, right)
+    if abs(left) == 1 and not math.isfinite(right):
+        return math.nan
     try:
         return math.pow(left, right)
     except (OverflowError, ValueError):
         if left < 0 and right % 1:
             return math.nan
-        return math.copysign(math.inf, left) if right % 2 == 1 else math.inf
+        return math.copysign(math.inf, left) if float(right) % 2 == 1 else math.inf
 
 
 def negate(value: Datum) -> Datum:
@@ -137,7 +139,7 @@ def negate(value: Datum) -> Datum:
 
 
 def plus(value: Datum) -> Datum:
-    return value if type(value) in _NUMBERS or type(value) is Duration else _no_result("+", value)
+    return value
 
 
 def _temporal(calculate: Callable[..., Datum], *operands: Any) -> Datum:

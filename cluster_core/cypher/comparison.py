@@ -116,22 +116,31 @@ def _comparison(holds: Callable[[Any, Any], bool]) -> Callable[[Datum, Datum], b
             return holds(left, right)
         if kind in _INSTANTS:
             return holds(left.order(), right.order())
-        if kind is not list:
+        if kind is not list and kind is not dict:
             return None
-        return compare(*(_difference(left, right) or (0, 0)))
+        first, second = _difference(left, right) or (0, 0)
+        return compare(first, second) if first == first and second == second else None  # noqa: PLR0124
 
     return compare
 
 
-def _difference(left: list[Datum], right: list[Datum]) -> tuple[Datum, Datum] | None:
+def _difference(left: Datum, right: Datum) -> tuple[Datum, Datum] | None:
     """Return the first pair of items not known to be equal, or else the lengths if unequal."""
+    if type(left) is dict:
+        left, right = _entries(left), _entries(right)
     for one, other in zip(left, right, strict=False):
-        if type(one) is list and type(other) is list:
+        if type(one) is type(other) and type(one) in (list, dict):
             if found := _difference(one, other):
                 return found
         elif not equal(one, other):
             return one, other
     return None if len(left) == len(right) else (len(left), len(right))
+
+
+def _entries(value: dict[str, Datum]) -> list[Datum]:
+    """Maps compare by size, then keys, then values."""
+    names = sorted(value)
+    return [len(names), *names, *map(value.get, names)]
 
 
 less: Final = _comparison(operator.lt)

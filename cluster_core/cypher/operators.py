@@ -48,14 +48,16 @@ __all__ = [
 
 
 def truth(value: Datum) -> bool | None:
-    """Return ``value`` if it is a boolean or null; otherwise raise a type error."""
+    """Convert a condition's value. As in Neo4j, a map is true, and so is a list with items."""
     if value is None or type(value) is bool:
         return value
+    if type(value) is list or type(value) is dict:
+        return value != []
     raise type_error(f"a condition must be a boolean, not {kind_of(value)}")
 
 
 def not_(value: Datum) -> bool | None:
-    return None if truth(value) is None else not value
+    return None if value is None else not truth(value)
 
 
 # Strings
@@ -89,7 +91,7 @@ def property_of(value: Datum, key: str) -> Datum:
     try:
         found = value.component(key) if isinstance(value, Point) else component(value, key)
     except ValueError as error:
-        raise argument_error(str(error)) from None
+        raise (argument_error if isinstance(value, Point) else type_error)(str(error)) from None
     return integer(found) if isinstance(found, int) else found
 
 
@@ -110,11 +112,11 @@ def item_of(value: Datum, index: Datum) -> Datum:
 
 
 def slice_of(value: Datum, begin: Datum, end: Datum) -> Datum:
-    """``value[begin..end]``, without the item at ``end``."""
+    """``value[begin..end]``, without the item at ``end``. A single value is a list of itself."""
     if value is None or begin is None or end is None:
         return None
     if type(value) is not list:
-        raise type_error(f"only a list can be sliced, not {kind_of(value)}")
+        value = [value]
     if type(begin) is not int or type(end) is not int:
         begin, end = coerced(begin, Kind.INTEGER), coerced(end, Kind.INTEGER)
         if type(begin) is not int or type(end) is not int:

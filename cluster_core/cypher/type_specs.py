@@ -144,9 +144,8 @@ def union(types: Iterable[TypeSpec]) -> TypeSpec:
     return TypeSpec(names, tuple(sorted(widest, key=lambda it: it._sort_key)), nullable)
 
 
-PROPERTY_VALUE: Final = union(
-    member for it in map(simple, _PROPERTY_NAMES) for member in (it, list_of(it.not_null()))
-)
+_STORED: Final = [*map(simple, _PROPERTY_NAMES), union(map(simple, ("INTEGER", "FLOAT")))]
+PROPERTY_VALUE: Final = union([*_STORED, *(list_of(item.not_null()) for item in _STORED)])
 _TYPE_OF: Final = {each: simple(name).not_null() for each, name in _NAME_OF.items()} | {
     NoneType: NULL
 }

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 
-from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.regex.translation import Translation, refusal, translate
 from cluster_core.errors import TooLarge
 
@@ -40,7 +40,7 @@ _PADDING_WORK: Final = 1
 def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
     """Return True if all of ``text`` matches. ``charge`` first gets the cost in microseconds."""
     if isinstance(found := _translated(pattern), str):
-        raise argument_error(found)
+        raise CypherError("SemanticError", "InvalidArgumentValue", found)
     translation, program = found
     if translation.anchors.need_padding:
         charge(_PADDING_WORK * len(text))

@@ -299,12 +299,12 @@ def _connective(expression: expressions.Connective, part: Parts) -> Closure:
         for operand in operands:
             try:
                 value = operand(row, run)
+                if type(value) is not bool:
+                    value = operators.truth(value)
                 if value is None:
                     outcome = None
                 elif value is deciding:
                     return value
-                elif type(value) is not bool:
-                    operators.truth(value)
                 elif deciding is None and outcome is not None:
                     outcome ^= value
             except ValidationFailed:

@@ -17,7 +17,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
@@ -71,6 +71,19 @@ class Evaluator(ABC):
 
     async def truths(self, run: ExecutionContext, rows: Rows) -> list[bool | None]:
         return list(map(truth, await self.column(run, rows)))
+
+    async def verdicts(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
+        """Like :meth:`truths`, with the error of each row that fails. A guard's is raised."""
+        verdicts = list(await self.outcomes(run, rows))
+        for index, outcome in enumerate(verdicts):
+            if isinstance(outcome, ValidationFailed):
+                raise outcome.detached()
+            if not isinstance(outcome, (bool, CypherError)):
+                try:
+                    verdicts[index] = truth(outcome)
+                except CypherError as error:
+                    verdicts[index] = error.detached()
+        return verdicts
 
     async def filter(self, run: ExecutionContext, rows: Rows) -> Rows:
         truths = await self.column(run, rows)

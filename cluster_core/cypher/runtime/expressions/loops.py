@@ -18,6 +18,7 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
     BATCH,
@@ -187,6 +188,8 @@ class Comprehension(_Loop):
 
 @dataclass(frozen=True, slots=True)
 class Quantifier(_Loop):
+    """An error, except a guard's, does not count after the item that decides the result."""
+
     name: str
     condition: Evaluator
 
@@ -197,8 +200,12 @@ class Quantifier(_Loop):
         counts = [{True: 0, False: 0, None: 0} for _ in rows]
         async with aclosing(self._turns(run, rows, lists)) as batches:
             async for owners, turns in batches:
-                for owner, it in zip(owners, await self.condition.truths(run, turns), strict=True):
-                    counts[owner][it] += 1
+                verdicts = await self.condition.verdicts(run, turns)
+                for owner, verdict in zip(owners, verdicts, strict=True):
+                    if not isinstance(verdict, CypherError):
+                        counts[owner][verdict] += 1
+                    elif not self._outcome(counts[owner][True], counts[owner][False])[1]:
+                        raise verdict.detached()
         outcomes: list[Datum] = []
         for items, count in zip(lists, counts, strict=True):
             holds, is_certain = self._outcome(count[True], count[False])
@@ -216,7 +223,12 @@ class Quantifier(_Loop):
             if nulls is not None:
                 unknowns[:] += np.bincount(owners[nulls], minlength=len(batch))
 
-        await self._visit_items(run, batch, lists, visit)
+        try:
+            await self._visit_items(run, batch, lists, visit)
+        except CypherError:
+            if len(batch) > BATCH:
+                raise BatchTooLong from None
+            return Objects(await self._on_rows(run, batch.rows(), lists.values()))
         holds, is_certain = self._outcome(trues, lists.sizes - trues - unknowns)
         nulls = (unknowns > 0) & ~is_certain
         nulls = nulls if lists.mask is None else nulls | lists.mask

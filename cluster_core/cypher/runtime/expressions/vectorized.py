@@ -404,11 +404,8 @@ class ShortCircuit(BatchEvaluator):
         undecided = (~decided).nonzero()[0]
         for begin in range(0, len(undecided), BATCH):
             places = undecided[begin : begin + BATCH]
-            outcomes = await operand.outcomes(run, batch.take(places).rows())
-            for outcome in outcomes:
-                if isinstance(outcome, ValidationFailed):
-                    raise outcome.detached()
-            decided[places] = [outcome is self.deciding for outcome in outcomes]
+            verdicts = await operand.verdicts(run, batch.take(places).rows())
+            decided[places] = [verdict is self.deciding for verdict in verdicts]
 
 
 async def _for_open_rows(
