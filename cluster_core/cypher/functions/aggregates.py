@@ -202,9 +202,9 @@ class _Deviation(Accumulator):
             self._squares += squares + self._count * distance * distance * count / total
             self._count, self._mean = total, self._mean + distance * (count / total)
 
-    def result(self) -> float:
+    def result(self) -> float | None:
         if self._count < 2:
-            return 0.0
+            return 0.0 if self._count else None
         return math.sqrt(abs(self._squares) / (self._count - self._lost_degrees))
 
 
@@ -298,7 +298,7 @@ def _nearest(ranked: Callable[[int], float], count: int, share: float) -> float:
 
 def _interpolated(ranked: Callable[[int], float], count: int, share: float) -> float:
     place, rest = divmod(share * (count - 1), 1)
-    below = float(ranked(int(place)))
+    below = ranked(int(place))
     return below + rest * (ranked(int(place) + 1) - below) if rest else below
 
 
@@ -318,7 +318,7 @@ TABLE: Final = (
         Aggregate(name, (_N, _N), gives, start=partial(_Percentile, pick), holds_values=True)
         for name, gives, pick in (
             ("percentileDisc", _N, _nearest),
-            ("percentileCont", Kind.FLOAT, _interpolated),
+            ("percentileCont", _N, _interpolated),
         )
     ),
 )

@@ -9,24 +9,29 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterator
+from decimal import Decimal
 from typing import Final
 
-from cluster_core.cypher.arithmetic import integer, text_of
-from cluster_core.cypher.errors import CypherError, arithmetic_error
+from cluster_core.cypher.arithmetic import text_of
+from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.sizes import bounded
 from cluster_core.cypher.type_specs import type_of
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
+from cluster_core.graph.model.values import INT_MAX, INT_MIN
 
 __all__ = ["TABLE"]
 
 _ITEMS_MAX: Final = 100_000
 """Items in one list conversion. Each takes up to 3 µs, and the conversion cannot yield."""
-_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,100}")
+_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,18}")
+_MANTISSA: Final = r"[+-]?(?:\d++\.?\d*+|\.\d++)"
+_DECIMAL: Final = re.compile(rf"{_MANTISSA}(?:[eE][+-]?0*\d{{1,9}})?")
 _FLOAT: Final = re.compile(
-    r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?|Infinity)|NaN"
+    rf"({_MANTISSA}(?:[eE][+-]?\d++)?)[fFdD]?|[+-]?(?:Infinity|NaN)", re.ASCII
 )
+_CONTROLS: Final = "".join(map(chr, range(0x21)))
 
 
 def _to_boolean(value: str | int) -> bool | None:
@@ -37,19 +42,22 @@ def _to_boolean(value: str | int) -> bool | None:
 
 def _to_float(value: str | float) -> float | None:
     if isinstance(value, str):
-        return float(value.strip()) if _FLOAT.fullmatch(value.strip()) else None
+        match = _FLOAT.fullmatch(value.strip().strip(_CONTROLS))
+        return float(match[1] or match[0]) if match else None
     return float(value)
 
 
 def _to_integer(value: str | float) -> int | None:
-    if isinstance(value, str) and _INTEGER.fullmatch(value.strip()):
-        return integer(int(value.strip()))
-    number = _to_float(value) if isinstance(value, str) else value
-    if number is None or math.isnan(number):
+    """Text is truncated exactly. As in Neo4j, a float saturates at 64 bits, and NaN is 0."""
+    if not isinstance(value, str):
+        return 0 if math.isnan(value) else int(min(max(value, INT_MIN), INT_MAX))
+    if _INTEGER.fullmatch(text := value.strip()):
+        return int(text)
+    if not _DECIMAL.fullmatch(text):
         return None
-    if math.isinf(number):
-        raise arithmetic_error("infinity cannot be converted to an integer")
-    return integer(int(number))
+    if not INT_MIN <= (number := Decimal(text)) <= INT_MAX:
+        raise type_error(f"integer overflow: {text[:80]} needs over 64 bits", "NumberOutOfRange")
+    return int(number)
 
 
 def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> Iterator[Function]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import cached_property
 from typing import Final
 
 from cluster_core.cypher.coercion import coerced
@@ -40,6 +42,17 @@ def _coalesce(*values: Datum) -> Datum:
     return None
 
 
+class _OfItems(Function):
+    """A function for which a value that turns out not to be a list is a list of itself."""
+
+    @cached_property
+    def call(self) -> Callable[..., Datum]:
+        def converted(value: Datum) -> Datum:
+            return None if value is None else self.body(value if type(value) is list else [value])
+
+        return converted
+
+
 _SEQUENCE: Final = Kind.LIST | Kind.STRING
 
 TABLE: Final = (
@@ -48,7 +61,7 @@ TABLE: Final = (
     Function("reverse", (_SEQUENCE,), _SEQUENCE, body=lambda it: it[::-1]),
     Function("head", (Kind.LIST,), Kind.ANY, body=lambda items: items[0] if items else None),
     Function("last", (Kind.LIST,), Kind.ANY, body=lambda items: items[-1] if items else None),
-    Function("tail", (Kind.LIST,), Kind.LIST, body=lambda items: items[1:]),
+    _OfItems("tail", (Kind.LIST,), Kind.LIST, body=lambda items: items[1:]),
     # The TCK requires an ArgumentError at run time for arguments of other types.
     Function("range", (Kind.ANY,) * 3, Kind.LIST, optional=1, body=_range),
     Function("coalesce", (Kind.ANY,), Kind.ANY, variadic=True, body=_coalesce, takes_null=True),

@@ -32,6 +32,11 @@ def _real(name: str, calculate: Callable[[float], float]) -> Function:
     return Function(name, (Kind.NUMBER,), Kind.FLOAT, body=total)
 
 
+def _whole(name: str, rounded: Callable[[float], int]) -> Function:
+    """A result of zero keeps the sign of the argument."""
+    return _real(name, lambda number: math.copysign(rounded(number), number))
+
+
 def _round(number: float, precision: float = 0, mode: str | None = None) -> float:
     """Round the decimal representation, so 1.005 becomes 1.01.
 
@@ -59,9 +64,11 @@ TABLE: Final = (
     Function("sign", (_N,), Kind.INTEGER, body=lambda it: (it > 0) - (it < 0)),
     Function("isNaN", (_N,), Kind.BOOLEAN, body=math.isnan),
     Function("round", (_N, _N, Kind.STRING), Kind.FLOAT, optional=2, body=_round),
+    _whole("ceil", math.ceil),
+    _whole("floor", math.floor),
     *(
         _real(name, getattr(math, name))
-        for name in ("ceil", "floor", "sqrt", "exp", "log", "log10", "degrees", "radians")
+        for name in ("sqrt", "exp", "log", "log10", "degrees", "radians")
     ),
     *(_real(name, getattr(math, name)) for name in ("sin", "cos", "tan", "asin", "acos", "atan")),
     _real("cot", lambda angle: divide(1.0, math.tan(angle))),

@@ -14,10 +14,15 @@ from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, requ
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 
-__all__ = ["TABLE", "random_uuid"]
+__all__ = ["TABLE", "WHITE_SPACE", "random_uuid"]
 
 FEW_MAX: Final = 64
 """Delimiters of ``split()`` or characters of ``trim()``. Each is compared with the whole text."""
+WHITE_SPACE: Final = (
+    " \t\n\v\f\r\x1c\x1d\x1e\x1f\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2008\u2009\u200a"
+    "\u2028\u2029\u205f\u3000"
+)
+"""What ``trim()`` removes. As in Java, no-break spaces and U+0085 are not white space."""
 
 
 def _natural(number: int) -> int:
@@ -33,7 +38,8 @@ def _few(items: Datum, what: str) -> Datum:
 
 
 def _substring(text: str, begin: int, length: int | None = None) -> str:
-    return text[_natural(begin) : None if length is None else begin + _natural(length)]
+    """The empty string takes negative numbers too, as in ``left(s, size(s) - 1)``."""
+    return text and text[_natural(begin) : None if length is None else begin + _natural(length)]
 
 
 def _right(text: str, length: int) -> str:
@@ -47,23 +53,29 @@ def _replace(text: str, old: str, new: str) -> str:
     return text.replace(old, new)
 
 
-def _split(text: str, by: str | list[Datum]) -> list[str]:
+def _split(text: str, by: str | list[Datum]) -> list[str] | None:
+    if not text:
+        return [""]
     if isinstance(by, list):
         return _split_by_any(text, _few(by, "delimiters"))
     require_room(text_bytes(text) + text.count(by) * ITEM_BYTES)
     return text.split(by) if by else list(text)
 
 
-def _split_by_any(text: str, delimiters: list[Datum]) -> list[str]:
-    if not all(type(each) is str and 0 < len(each) <= FEW_MAX for each in delimiters):
-        message = f"delimiters in a list must be strings of 1 to {FEW_MAX} characters"
+def _split_by_any(text: str, delimiters: list[Datum]) -> list[str] | None:
+    if None in delimiters:
+        return None
+    if not all(type(each) is str and len(each) <= FEW_MAX for each in delimiters):
+        message = f"delimiters in a list must be strings of at most {FEW_MAX} characters"
         raise type_error(message, "InvalidArgumentValue")
     require_room(len(text) * max(sum(map(len, delimiters)), ITEM_BYTES))  # bounds the work too
-    return re.split("|".join(map(re.escape, delimiters)), text) if delimiters else [text]
+    pattern = "|".join(map(re.escape, filter(None, delimiters)))
+    parts = re.split(pattern, text) if pattern else [text]
+    return [piece for part in parts for piece in part or [""]] if "" in delimiters else parts
 
 
-def _trimming(strip: Callable[[str, str | None], str]) -> Callable[..., str]:
-    return lambda text, of=None: strip(text, of and _few(of, "characters"))
+def _trimming(strip: Callable[[str, str], str]) -> Callable[..., str]:
+    return lambda text, of=WHITE_SPACE: strip(text, _few(of, "characters"))
 
 
 def random_uuid(context: FunctionContext) -> str:
@@ -85,12 +97,12 @@ TABLE: Final = (
         Function(name, (_S,), Kind.INTEGER, body=len)
         for name in ("char_length", "character_length")
     ),
-    Function("trim", (_S,), _S, body=str.strip),
+    Function("trim", (_S,), _S, body=_trimming(str.strip)),
     Function("btrim", (_S, _S), _S, optional=1, body=_trimming(str.strip)),
     Function("ltrim", (_S, _S), _S, optional=1, body=_trimming(str.lstrip)),
     Function("rtrim", (_S, _S), _S, optional=1, body=_trimming(str.rstrip)),
     Function("normalize", (_S, _S), _S, optional=1, body=normalized),
-    Function("left", (_S, Kind.INTEGER), _S, body=lambda text, length: text[: _natural(length)]),
+    Function("left", (_S, Kind.INTEGER), _S, body=lambda text, length: _substring(text, 0, length)),
     Function("right", (_S, Kind.INTEGER), _S, body=_right),
     Function("substring", (_S, Kind.INTEGER, Kind.INTEGER), _S, optional=1, body=_substring),
     Function("replace", (_S, _S, _S), _S, body=_replace),

@@ -354,8 +354,9 @@ class Statement:
         def present(term: Term, rows: list[Row]) -> list[Any]:
             return [value for value in map(term.value, rows) if value is not None]
 
-        def deviation(rows: list[Row]) -> int:
-            values = present(it, rows)
+        def deviation(rows: list[Row]) -> int | None:
+            if not (values := present(it, rows)):
+                return None
             return int(statistics.stdev(values) * 1e6 + 0.5) if len(values) > 1 else 0
 
         def median(rows: list[Row]) -> float | None:

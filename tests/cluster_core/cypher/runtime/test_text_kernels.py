@@ -140,7 +140,7 @@ async def test_regular_expressions_are_javas():
         ("tolower", "a" * (text_slices.TEXT_BYTES_MAX + 1), []),
         ("tostring", 1.5, []),
         ("tointeger", "9" * 19, []),
-        ("tointeger", "Infinity", []),
+        ("tointeger", "1e400", []),
         ("=", "a", [1]),
         ("+", "a", [1.5]),
         ("+", "a", [True]),

@@ -22,7 +22,7 @@ import numpy as np
 from cluster_core.columns.arrays import Array
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
-from cluster_core.cypher.functions.strings import FEW_MAX
+from cluster_core.cypher.functions.strings import FEW_MAX, WHITE_SPACE
 from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import BATCH, BatchTooLong
 from cluster_core.cypher.runtime.expressions.kernels.limits import values_max
@@ -49,7 +49,6 @@ from cluster_core.cypher.values import Datum
 
 __all__ = ["TABLE"]
 
-_WHITE_SPACE: Final = "".join(filter(str.isspace, map(chr, range(0x3001))))
 _CONSTANT_CHARACTERS_MAX: Final = 1_000
 _ITEMS_MAX: Final = 1_000
 """The longest list for ``IN``, which Arrow hashes again for each slice."""
@@ -176,7 +175,7 @@ async def _case(name: str, convert: Callable[[str], str], call: TextCall, vector
 
 
 async def _trim(name: str, call: TextCall, vector: Vector, given: Vector | None = None) -> Vector:
-    characters = _WHITE_SPACE if given is None else _constant(given)
+    characters = WHITE_SPACE if given is None else _constant(given)
     if len(characters) > FEW_MAX:
         raise Declined
     return await call.mapped([vector], _making(name, characters=characters))
