@@ -156,7 +156,7 @@ def _prefixed_offset(row: _Row) -> bool:
 
 
 def _missing_day(row: _Row) -> bool:
-    return bool(re.search(r"no day (\d of week 53|9[12] of quarter [12])$", row.message))
+    return bool(re.search(r"no day (\d of week 53|9[12] of quarter [12])\b", row.message))
 
 
 def _padded_text(row: _Row) -> bool:
