@@ -16,6 +16,7 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
 from kotoba_client import AsyncClient, KotobaError, Resolved
+from kotoba_client.values import spell_non_finite, to_json
 from kotoba_server.cli.commands.tables import print_events_line, print_result, print_status
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.credentials import credentials
@@ -126,6 +127,11 @@ def events(
     asyncio.run(_follow(url, types, since, entities=entities, as_json=as_json))
 
 
+def _typed_json(value: object) -> object:
+    """Convert a temporal value or a point to its form in the HTTP API."""
+    return orjson.loads(to_json(value))
+
+
 async def _follow(
     url: str, types: str | None, since: str | None, *, entities: bool, as_json: bool
 ) -> None:
@@ -139,10 +145,12 @@ async def _follow(
             url, database=database(), **credentials(), tls=tls_for(url)
         ) as cluster:
             async for event in cluster.events(*chosen, since=since, entities=entities):
+                plain = msgspec.to_builtins(event, enc_hook=_typed_json)
+                document: Any = spell_non_finite(plain)
                 if as_json:
-                    print(msgspec.json.encode(event).decode(), flush=True)
+                    print(msgspec.json.encode(document).decode(), flush=True)
                 elif not isinstance(event, Resolved) or "Resolved" in chosen:
-                    print_events_line(output, msgspec.to_builtins(event))
+                    print_events_line(output, document)
     except KotobaError as error:
         raise CommandFailed(failure_line(error)) from None
 
