@@ -25,6 +25,7 @@ from cluster_core.graph.model.temporal import (
     zoned,
 )
 from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
+from cluster_core.graph.model.temporal.zones import Zone, zone_from_text
 from cluster_core.graph.model.values import Link
 from kotoba_server.bolt.framing import Violation
 from kotoba_server.bolt.packstream import Structure
@@ -108,8 +109,13 @@ def _local_of(seconds: int, nanos: int) -> LocalDateTime:
     return LocalDateTime(*divmod(seconds * SECOND_NS + nanos, DAY_NS))
 
 
-def _in_zone(seconds: int, nanos: int, zone: str | int) -> DateTime:
-    return zoned(seconds * SECOND_NS + nanos, zone)
+def _zone_of(zone: Zone) -> Zone:
+    """Convert a name such as ``GMT+08:00``, the default zone of many JVMs, to its offset."""
+    return zone_from_text(zone) if isinstance(zone, str) else zone
+
+
+def _in_zone(seconds: int, nanos: int, zone: Zone) -> DateTime:
+    return zoned(seconds * SECOND_NS + nanos, _zone_of(zone))
 
 
 _VALUES: Final[dict[str, tuple[Callable[..., Datum], tuple[type, ...]]]] = {
@@ -184,6 +190,6 @@ def legacy_revive(structure: Structure) -> Datum:
     seconds, nanos, zone = structure.fields
     days, nanos = divmod(seconds * SECOND_NS + nanos, DAY_NS)
     try:
-        return placed(days, nanos, zone)
+        return placed(days, nanos, _zone_of(zone))
     except ValueError as error:
         raise argument_error(str(error)) from None
