@@ -19,6 +19,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from kotoba_server.daemon import dev_cluster
+from tests.garbage import collect_rarely
 from tests.prerequisites import WAIVED, waived
 from tests.tiers import full_tier
 
@@ -43,6 +44,7 @@ SLOW_TIMEOUT_S = 600
 def pytest_configure() -> None:
     """Give each xdist worker its own port range, so that no two pick the same port."""
     waived()  # refuses an unknown name before any test runs
+    collect_rarely()
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
     first, end = dev_cluster.PORTS
     share = (end - first) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))

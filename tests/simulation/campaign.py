@@ -14,6 +14,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import Final
 
+from tests.garbage import collect_rarely
 from tests.simulation.runs import Plan, run
 
 __all__ = ["Campaign", "Outcome", "Play", "regressions"]
@@ -42,6 +43,7 @@ def play(seed: int, plan: Plan) -> Outcome:
     """Run one seed in a worker process."""
     # A failed run leaves coroutines behind, which emit warnings when they are collected.
     warnings.simplefilter("ignore")
+    collect_rarely()
     started = time.perf_counter()
     try:
         made = run(seed, **asdict(plan))

@@ -6,6 +6,7 @@ import gc
 import time
 from typing import Final
 
+from tests.garbage import collect_rarely
 from tests.simulation.mutants import (
     of_backups,
     of_cache,
@@ -109,6 +110,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
 def hunt_by_name(name: str) -> tuple[bool, str]:
     """Test a mutant in a worker process. Return whether it was detected, and a report."""
     (mutant,) = (mutant for mutant in CATALOGUE if mutant.name == name)
+    collect_rarely()
     gc.freeze()  # the collection after each run skips the imported modules
     started = time.process_time()
     try:
