@@ -43,13 +43,19 @@ class ProcessDied(Exception):
     """The process crashed before it responded. The outcome of the request is unknown."""
 
 
+class _Due(float):
+    """The time of a timer. A heap compares floats far faster than it does asyncio's handles."""
+
+    __slots__ = ("timer",)
+    timer: asyncio.TimerHandle
+
+
 class SimLoop(asyncio.BaseEventLoop):
     """The ``asyncio`` event loop with a virtual clock and no selector."""
 
-    _scheduled: list[asyncio.TimerHandle]
+    _scheduled: list[_Due]
     _ready: deque[asyncio.Handle]
     _stopping: bool
-    _timer_cancelled_count: int
 
     def __init__(self) -> None:
         super().__init__()
@@ -74,35 +80,51 @@ class SimLoop(asyncio.BaseEventLoop):
         future.owner = _OWNER.get()
         return future
 
+    def call_soon(
+        self, callback: Callable[..., object], *args: Any, context: Context | None = None
+    ) -> asyncio.Handle:
+        self._check_closed()
+        self._ready.append(handle := asyncio.Handle(callback, args, self, context))
+        return handle
+
+    def call_at(
+        self,
+        when: float,
+        callback: Callable[..., object],
+        *args: Any,
+        context: Context | None = None,
+    ) -> asyncio.TimerHandle:
+        self._check_closed()
+        due = _Due(when)
+        due.timer = asyncio.TimerHandle(when, callback, args, self, context)
+        heapq.heappush(self._scheduled, due)
+        return due.timer
+
     def drop_timers(self, process: Process) -> None:
         """Cancel and remove every timer that ``process`` set."""
-        kept = [handle for handle in self._scheduled if not _is_owned(handle, process)]
-        for handle in self._scheduled:
-            if _is_owned(handle, process):
-                handle.cancel()
-                handle._scheduled = False  # type: ignore[attr-defined]
+        kept = [due for due in self._scheduled if not _is_owned(due.timer, process)]
+        for due in self._scheduled:
+            if _is_owned(due.timer, process):
+                due.timer.cancel()
         self._scheduled[:] = kept
         heapq.heapify(self._scheduled)
-        self._timer_cancelled_count = sum(1 for handle in kept if handle.cancelled())
 
     def _run_once(self) -> None:
         """Run one turn: the callbacks that are ready now, but not those that they schedule."""
         ready, timers = self._ready, self._scheduled
-        while timers and timers[0].cancelled():
-            self._forget(heapq.heappop(timers))
+        while timers and timers[0].timer._cancelled:
+            heapq.heappop(timers)
         if not ready and not self._stopping:
             if not timers:
                 raise Deadlock("nothing is ready and no timer is set")
-            self._now = max(self._now, timers[0].when())
-        while timers and timers[0].when() <= self._now:
-            timer = heapq.heappop(timers)
-            self._forget(timer)
-            ready.append(timer)
+            self._now = max(self._now, timers[0].timer._when)
+        while timers and timers[0] <= self._now:
+            ready.append(heapq.heappop(timers).timer)
         for _ in range(len(ready)):
             handle = ready.popleft()
-            if handle.cancelled():
+            if handle._cancelled:
                 continue
-            owner = _owner_of(handle)
+            owner = handle._context.get(_OWNER)
             if owner is not None and owner.frozen is not None:
                 owner.frozen.append(handle)
             else:
@@ -115,11 +137,6 @@ class SimLoop(asyncio.BaseEventLoop):
         if process.frozen is not None:
             self._ready.extend(process.frozen)
             process.frozen = None
-
-    def _forget(self, timer: asyncio.TimerHandle) -> None:
-        timer._scheduled = False  # type: ignore[attr-defined]
-        if timer.cancelled():
-            self._timer_cancelled_count -= 1
 
     def _write_to_self(self) -> None:
         pass
