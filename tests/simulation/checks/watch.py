@@ -28,6 +28,7 @@ from tests.simulation.checks.invariants.log_matching import LogMatching
 from tests.simulation.checks.invariants.member_lists import MemberLists
 from tests.simulation.checks.invariants.no_lost_write import NoLostWrite
 from tests.simulation.checks.invariants.own_tables import OwnTables
+from tests.simulation.checks.invariants.placement_origin import PlacementOrigin
 from tests.simulation.checks.invariants.read_set_stability import ReadSetStability
 from tests.simulation.checks.invariants.redundant_quarantine import watch_quarantines
 from tests.simulation.checks.invariants.remembered_requests import RememberedRequests
@@ -83,6 +84,7 @@ class Watch:
             self.read_sets,
             VotersRemember(self.chain),
             MemberLists(),
+            PlacementOrigin(),
             ClusterVersions(world),
             OwnTables(),
             CacheCoherence(),
