@@ -11,14 +11,16 @@ from cluster_core.graph.evaluation import evaluate
 from cluster_core.graph.indexes import definitions as indexes
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.replication.evaluation import Evaluation
-from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
-from tests.simulation.runs import Plan
-from tests.simulation.schedules.index_builds import declare_over_an_intent
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules.index_builds import (
+    declare_over_an_intent,
+    index_existing_vertices,
+    write_behind_a_backfill,
+)
 
 __all__ = ["MUTANTS"]
 
 AREA = "Indexes"
-MIXED = Whole(Plan(seconds=15))
 
 
 def keeps_old_entries(patch: pytest.MonkeyPatch) -> None:
@@ -78,40 +80,36 @@ MUTANTS = [
         broken=keeps_old_entries,
         area=AREA,
         rule="an index has no entries for old values",
-        scenario=MIXED,
+        scenario=Everywhere(write_behind_a_backfill),
         checker="index consistency",
-        first=5000,
-        within=10,
+        within=3,
         quick=False,
     ),
     Mutant(
         broken=maintains_only_ready_indexes,
         area=AREA,
         rule="writes maintain an index from BUILDING on",
-        scenario=MIXED,
+        scenario=Everywhere(write_behind_a_backfill),
         checker="index consistency",
-        first=5007,
-        within=10,
+        within=3,
         quick=False,
     ),
     Mutant(
         broken=maintains_new_index_from_next_term,
         area=AREA,
         rule="writes maintain an index in the term of BUILDING too",
-        scenario=MIXED,
+        scenario=Everywhere(write_behind_a_backfill),
         checker="index consistency",
-        first=5000,
-        within=10,
+        within=3,
         quick=False,
     ),
     Mutant(
         broken=skips_backfill,
         area=AREA,
         rule="READY follows a backfill",
-        scenario=MIXED,
+        scenario=Everywhere(index_existing_vertices),
         checker="index consistency",
-        first=5000,
-        within=10,
+        within=3,
         quick=False,
     ),
     Mutant(

@@ -31,6 +31,7 @@ from cluster_core.scan.task_context import TaskContext
 from cluster_core.scan.tasks import Budget, Result, Task
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import FORGETFUL, Plan
+from tests.simulation.schedules.retention import write_past_the_retention
 from tests.simulation.schedules.staleness import restart_while_cut_off
 from tests.simulation.schedules.steps import FIVE_PARTITIONS, IDLE, TWO_PARTITIONS
 from tests.simulation.schedules.strict_reads import read_by_an_old_leader
@@ -415,9 +416,9 @@ MUTANTS = [
         broken=reads_below_the_gc_threshold,
         area=AREA,
         rule="a read below the GC threshold is refused",
-        scenario=Whole(Plan(seconds=12)),
+        scenario=Everywhere(write_past_the_retention, FORGETFUL),
         checker="past",
-        first=2,
+        within=3,
         quick=False,
     ),
     Mutant(
@@ -442,18 +443,18 @@ MUTANTS = [
         broken=sets_gc_threshold_locally,
         area=AREA,
         rule="the GC threshold advances through the log",
-        scenario=Whole(Plan(seconds=8)),
+        scenario=Everywhere(write_past_the_retention, FORGETFUL),
         checker="replica equality",
-        first=8,
+        first=2,
         quick=False,
     ),
     Mutant(
         broken=collects_the_visible_version,
         area=AREA,
         rule="the newest version at or below the GC threshold is kept",
-        scenario=Whole(Plan(seconds=8)),
+        scenario=Everywhere(write_past_the_retention, FORGETFUL),
         checker="cache coherence",
-        first=2,
+        within=3,
         quick=False,
     ),
 ]

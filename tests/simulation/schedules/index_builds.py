@@ -44,6 +44,8 @@ __all__ = [
     "declare_over_an_intent",
     "drop_beside_a_backfill",
     "drop_many_through_crashes",
+    "index_existing_vertices",
+    "write_behind_a_backfill",
 ]
 
 PEOPLE = 12
@@ -126,6 +128,30 @@ async def declare_over_an_intent(world: World) -> None:
         await declare(node)
         await asyncio.sleep(0.3)
     await until_index_is(node, "ready")
+    await at_rest(world, watch, History())
+
+
+async def index_existing_vertices(world: World) -> None:
+    """An index is built while nothing is written."""
+    watch = Watch(world)
+    await _populate(world)
+    await world.nodes[0].ask(lambda cluster: cluster.declare_index("Person", "email"))
+    await world.until(watch.is_level, READY_S, "every server knows the index")
+    await world.until(watch.indexes_are_settled, READY_S, "the index is ready")
+    await at_rest(world, watch, History())
+
+
+async def write_behind_a_backfill(world: World) -> None:
+    """Vertices change when the backfill has passed them, and the index is not ready yet."""
+    watch, node = Watch(world), world.nodes[0]
+    made = await _populate(world)
+    with held(PartitionIndexes, "_enter", after=True) as backfills:
+        await node.ask(lambda cluster: cluster.declare_index("Person", "email"))
+        await world.until(lambda: bool(backfills), READY_S, "a backfill has logged its entries")
+        changes = [UpdateNode(vertex, {"email": vertex.hex()}) for vertex in made]
+        await transact(node, *changes)
+        await world.until(watch.is_level, READY_S, "the changes are applied")
+    await world.until(watch.indexes_are_settled, READY_S, "the index is ready")
     await at_rest(world, watch, History())
 
 

@@ -24,6 +24,7 @@ from cluster_core.graph.requests.operations import (
 from cluster_core.scan.plan import FindEdges
 from cluster_core.storage import keys
 from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
@@ -51,6 +52,7 @@ __all__ = [
     "OBLIVIOUS",
     "abort_what_nobody_committed",
     "commit_what_was_forgotten",
+    "delete_the_target_of_a_new_edge",
     "die_before_detaching",
     "lose_a_prepare",
     "lose_a_resolution",
@@ -192,6 +194,23 @@ async def die_before_detaching(world: World) -> None:
     await at_rest(world, watch)
     found = await ask(home, FindEdges(limit=2 * count))
     assert len(found.rows) == len(made.results), "an aborted deletion has removed edges"
+
+
+async def delete_the_target_of_a_new_edge(world: World) -> None:
+    """A vertex is deleted while its only edge is prepared, and not yet committed."""
+    watch = Watch(world)
+    (group, source), (_, target), *_ = (await at_home(world)).items()
+    home, _ = leading(world, group)
+    committing = HeldUp(home.cluster.node.default.executor._transactions, "_commit")
+    linking = asyncio.ensure_future(execute(home, CreateEdge("T", source, target)))
+    await committing.begun()
+    deleting = asyncio.ensure_future(execute(home, DeleteNode(target)))
+    await asyncio.sleep(0.1)
+    committing.release()
+    await linking
+    with suppress(KotobaError):
+        await deleting
+    await at_rest(world, watch, History())
 
 
 async def lose_again_and_again(world: World) -> None:
