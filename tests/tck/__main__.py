@@ -24,15 +24,17 @@ from unittest.mock import patch
 from pytest import MonkeyPatch  # noqa: PT013
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher import engine
 from cluster_core.search.workers import SearchRuntime
+from tests.garbage import collect_rarely
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.eager_cache import ANY_SAVING, shrink_files
 from tests.simulation.harness.forced_sharding import forced_sharding, traffic_of
 from tests.simulation.harness.loop import SimLoop
-from tests.simulation.harness.world import World
+from tests.simulation.harness.world import TENANT, World
 from tests.tck.scenarios import Scenario, scenarios_in
 from tests.tck.trial import Trial
 
@@ -46,14 +48,22 @@ CACHE_BYTES: Final = {
     "reopened": 1 << 30,
     "sharded": 1 << 30,
 }
+ON_A_NAMED_DATABASE: Final = ("off", "reopened")
+"""These modes cover both the store and the cache of a database other than ``neo4j``."""
 
 
-async def _started(config: ClusterConfig) -> KotobaCluster:
+async def _started(config: ClusterConfig, database: str) -> KotobaCluster:
+    """Start a server with an empty database that has the partition count of ``config``."""
+    partition_count = config.partition_count
+    if database != DATABASE:
+        config = replace(config, partition_count=1)  # a forgotten offset then misses the partition
     clock = SimClock(asyncio.get_running_loop())
     node = KotobaCluster("node1", config, clock=clock, random=random.Random(0))
     node.lifecycle.search_runtime = SearchRuntime(has_threads=False)
     await node.start("node1:1")
     await node.ready()
+    if database != DATABASE:
+        await node.create_database(database, partition_count)
     return node
 
 
@@ -66,16 +76,17 @@ async def _run(trial: Trial, scenario: Scenario, failures: dict[str, str]) -> No
 
 
 async def _failures(
-    folder: Path, scenarios: list[Scenario], config: ClusterConfig, *, reopens: bool
+    folder: Path, scenarios: list[Scenario], config: ClusterConfig, database: str, *, reopens: bool
 ) -> dict[str, str]:
     """Run the scenarios and return the reason for each failure, by name."""
     failures: dict[str, str] = {}
-    node = await _started(config)
+    node = await _started(config, database)
     for scenario in scenarios:
-        await _run(trial := Trial(node, folder, reopens=reopens), scenario, failures)
+        trial = Trial(node.database(database), folder, reopens=reopens)
+        await _run(trial, scenario, failures)
         if not trial.left_empty:
             await node.stop()
-            node = await _started(config)
+            node = await _started(config, database)
     await node.stop()
     return failures
 
@@ -91,7 +102,8 @@ async def _sharded_failures(
         world.start_all()
         await world.until_ready()
         for scenario, server in zip(scenarios, cycle(world.nodes), strict=False):
-            await _run(trial := Trial(server.cluster, folder), scenario, failures)
+            trial = Trial(server.cluster.database(DATABASE), folder)
+            await _run(trial, scenario, failures)
             if not trial.left_empty:
                 await server.cluster.execute_cypher("MATCH (n) DETACH DELETE n")
         print(traffic := traffic_of(world))
@@ -138,7 +150,9 @@ def main(arguments: list[str]) -> int:
                 failures = runner.run(work)
         else:
             reopens = asked.cache == "reopened"
-            failures = runner.run(_failures(asked.folder, scenarios, config, reopens=reopens))
+            database = TENANT if asked.cache in ON_A_NAMED_DATABASE else DATABASE
+            work = _failures(asked.folder, scenarios, config, database, reopens=reopens)
+            failures = runner.run(work)
     known = {line.partition("#")[0].strip() for line in FAILING.read_text().splitlines()}
     surprises = [one for one in scenarios if (one.name in failures) != (one.name in known)]
     for one in surprises:
@@ -150,4 +164,5 @@ def main(arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
+    collect_rarely()
     sys.exit(main(sys.argv[1:]))

@@ -12,9 +12,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from cluster_core.cluster import KotobaCluster
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import KotobaError
+from cluster_core.facade.databases import DatabaseHandle
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.tck.notation import canonical, read
@@ -30,14 +30,14 @@ _RAISED: Final = re.compile(r"an? (\w+) should be raised at (.+): (\S+)")
 
 
 class Trial:
-    """One run of a scenario. ``node`` must have an empty graph; ``folder`` holds the TCK.
+    """One run of a scenario. ``database`` must be empty; ``folder`` holds the TCK.
 
     With ``reopens``, the column cache is opened from its files for the query.
     """
 
-    def __init__(self, node: KotobaCluster, folder: Path, *, reopens: bool = False) -> None:
+    def __init__(self, database: DatabaseHandle, folder: Path, *, reopens: bool = False) -> None:
         self._reopens = reopens
-        self._node = node
+        self._database = database
         self._folder = folder
         self._parameters: dict[str, Any] = {}
         self._outcome: CypherResult | KotobaError | None = None
@@ -58,16 +58,16 @@ class Trial:
 
     async def _do(self, step: Step) -> None:
         if step.text == "having executed:":
-            await self._node.execute_cypher(step.statement)
+            await self._database.execute_cypher(step.statement)
         elif step.text == "parameters are:":
             self._parameters = {name: read(value) for name, value in step.table}
         elif step.text == "executing query:":
             await self._execute(step.statement)
         elif step.text == "executing control query:":
-            self._outcome = await self._node.execute_cypher(step.statement)
+            self._outcome = await self._database.execute_cypher(step.statement)
         elif graph := re.fullmatch(r"the (\S+) graph", step.text):
             script = self._folder / "graphs" / graph[1] / f"{graph[1]}.cypher"
-            await self._node.execute_cypher(script.read_text())
+            await self._database.execute_cypher(script.read_text())
         else:
             assert step.text in ("any graph", "an empty graph"), f"unknown step: {step.text}"
 
@@ -76,7 +76,7 @@ class Trial:
         if self._reopens and before["nodes"]:
             await self._close_cache(statement)
         try:
-            self._outcome = await self._node.execute_cypher(statement, self._parameters)
+            self._outcome = await self._database.execute_cypher(statement, self._parameters)
         except KotobaError as error:
             self._outcome = error
         after = await self._contents()
@@ -87,7 +87,7 @@ class Trial:
 
     async def _close_cache(self, statement: str) -> None:
         """Let a trial run of the statement derive what it needs. Then save and close the cache."""
-        transaction, cache = self._node.begin_cypher(), self._node.node.default.statements.columns
+        transaction, cache = self._database.begin_cypher(), self._database._open.statements.columns
         with suppress(KotobaError):
             await transaction.run(statement, self._parameters)
         transaction.rollback()
@@ -98,7 +98,7 @@ class Trial:
     async def _contents(self) -> Contents:
         contents: Contents = {kind: set() for kind in _KINDS}
         for kind, query in (("nodes", FindNodes), ("relationships", FindEdges)):
-            result = await self._node.execute_query(query(limit=10_000))
+            result = await self._database.execute_query(query(limit=10_000))
             assert result.cursor is None
             for entity in result.rows:
                 assert isinstance(entity, Vertex | Edge)
