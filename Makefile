@@ -24,6 +24,9 @@ HASH_SEED ?= 0
 SEEDED := PYTHONHASHSEED=$(HASH_SEED) $(BIN)/python
 PYTEST := $(SEEDED) -m pytest --durations 10
 PARALLEL := -n 2 --dist worksteal
+REAL_TIME := $(PYTEST) $(PARALLEL) --ignore=tests/simulation
+# At the lowest priority, a test may wait long for a core.
+VIRTUAL_TIME := $(PYTEST) $(PARALLEL) --timeout 3600 tests/simulation
 SIMULATE := $(SEEDED) -m tests.simulation --nodes 3 5 --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --cached-readers 1 --search-clients 1 --large-statements --tenant-every 11 --sharded-every 9
 
 # Prerequisites that may be missing; tests/prerequisites.py has their names.
@@ -37,7 +40,7 @@ FIRST ?= 0
 COUNT ?= 5000
 SECONDS ?= 60
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all test-install-and-tck test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
@@ -117,12 +120,29 @@ test-slow: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
 
 test-operations: test-slow # its earlier name
 
+# Tests in real time wait for timers and servers. Those in virtual time take the CPU that they leave.
 # With --keep-going, every stage runs whatever the others report.
-test-all: test test-slow test-full test-containers test-newest-python test-install-and-tck
+test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
+	@$(MAKE) --no-print-directory -j 2 all-real-time all-virtual-time
 
-# The installation tests use one core, so the TCK and the simulator run beside them.
-test-install-and-tck:
-	@$(MAKE) --no-print-directory -j 2 test-install tck-all sim-ci
+all-real-time:
+	@$(MAKE) -j 1 test slow-real-time full-real-time test-install test-containers test-newest-python
+
+all-virtual-time:
+	@nice -n 19 $(MAKE) -j 1 sim-ci tck-all full-virtual-time
+
+slow-real-time: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
+	$(REAL_TIME) -m "slow and not full"
+
+full-real-time: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
+	$(REAL_TIME) -m full
+
+slow-virtual-time: $(READY)
+	$(VIRTUAL_TIME) -m "slow and not full"
+
+# One session for both tiers, in which mutants share their control runs.
+full-virtual-time: $(READY)
+	$(VIRTUAL_TIME) -m slow
 
 test-full: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
 	$(PYTEST) $(PARALLEL) -m full

@@ -47,11 +47,12 @@ def cases_run_by(targets, cases):
         words = shlex.split(line.partition(" -m pytest ")[2])
         assert not {"-k", "--deselect", "--ignore"} & set(words), "not modelled here"
         paths = tuple(word for word in words if word.startswith("tests/"))
+        ignored = tuple(word.partition("=")[2] for word in words if word.startswith("--ignore="))
         expression = words[words.index("-m") + 1] if "-m" in words else "True"
         for case, markers in cases.items():
             is_named = case.startswith(paths) if paths else not case.startswith("tests/installed/")
             names = {name: name in markers for name in ("slow", "full")}
-            if is_named and eval(expression, names):
+            if is_named and not case.startswith(ignored) and eval(expression, names):
                 selected.add(case)
     return selected
 
@@ -65,8 +66,8 @@ def test_every_case_is_in_the_full_tier_and_every_other_one_is_in_the_gate(tmp_p
     assert {case.partition("::")[0] for case in cases} == files
     assert cases_run_by(["test-all"], cases) == cases.keys()
 
-    steps = re.findall(r"^step make (test[\w-]*)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
-    gate = cases_run_by(steps, cases)
+    steps = re.findall(r"^step .*make ([a-z -]+)&?$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    gate = cases_run_by(" ".join(steps).split(), cases)
     assert gate == {case for case, markers in cases.items() if "full" not in markers}
     gate_files = {case.partition("::")[0] for case in gate}
     access = {
