@@ -46,7 +46,7 @@ _TEMPLATES: Final = """
     MATCH (n:A) WHERE «$v¦n.k IN $v¦n.k > $v¦n.k STARTS WITH $v¦n[$v] = 1» RETURN n
     UNWIND [$v, null] AS x «DELETE x¦SET x.k = 1¦SET x:A¦MATCH (x)-->()¦CREATE (x)-[:R]->()» FINISH
     OPTIONAL MATCH (n:A:B) «SET n.k = 1¦SET n = {}¦SET n:A¦REMOVE n.k¦DETACH DELETE n¦MATCH (n)
-    …¦«CREATE¦MERGE¦OPTIONAL MATCH» (n)-[:R]->(:C)» RETURN n, n {.k}, [(n)-->(m) | m]
+    …¦«CREATE¦MERGE¦OPTIONAL MATCH» (n)-[:R]->(:C)» RETURN n, n {.k} AS map, [(n)-->(m) | m]
     MATCH (a:A)-[r]->(b) SET «a¦r» «=¦+=» «a¦b¦r¦null¦properties(b)¦{k: 1, s: null}» RETURN a, r
     MATCH (a:A)-[r]->(b) SET «a.k = a.s, a.s = a.k¦a.k = b.k, b.k = a.k¦a.k = 2, a.k = 3¦a:A:A:B
     …¦a.k = 2 SET a.s = a.k¦a.l = null¦r:A¦a.k = b¦(a).k = 2¦a IS B¦a:A&B¦a:A|B¦a.k += 1¦a.k.l = 1

@@ -8,18 +8,19 @@ from typing import Final
 
 from tests.oracle import clauses, fuzzed, libraries, patterns, queries, schema
 from tests.oracle.cases import Case
+from tests.oracle.variants import varied
 
 __all__ = ["CORPORA", "sample"]
 
 CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]] = {
-    "patterns": (patterns.cases, 2),
-    "reads": (queries.reads, 6),
-    "writes": (queries.writes, 3),
-    "transactions": (queries.transactions, 3),
-    "clauses": (clauses.cases, 3),
+    "patterns": (varied(patterns.cases, 30), 20),
+    "reads": (varied(queries.reads, 30), 50),
+    "writes": (varied(queries.writes, 8), 12),
+    "transactions": (varied(queries.transactions, 8), 12),
+    "clauses": (clauses.cases, 15),
     "schema": (schema.cases, 1),
     "fuzzed": (fuzzed.cases, 1),
-    "libraries": (libraries.cases, 2),
+    "libraries": (libraries.cases, 5),
 }
 """Each with its weight in a sample."""
 

@@ -131,7 +131,7 @@ _EXPRESSIONS: Final = {
 }
 
 _READS: Final = {
-    "label": "«¦¦¦¦:Person¦:Person¦:«Firm¦Admin¦Person:Admin»»",
+    "label": "«¦¦¦¦:Person¦:Person¦:«Firm¦Admin¦Person&Admin»»",
     "filter": "«#label¦#label¦:Person {«id: «1¦2¦$id¦@int¦@row.id»¦name: «$name¦@str»¦age: 30»}»",
     "type": "«¦¦:KNOWS¦:KNOWS¦:LIKES¦:KNOWS|WORKS_AT»",
     "hop": "«-[#type]->¦<-[#type]-¦-[#type]-¦-[#type*«1..2¦0..1¦2»]->»",
