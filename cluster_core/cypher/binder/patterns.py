@@ -268,12 +268,13 @@ def _equalities(element: ElementPattern, slot: int, scope: Scope) -> list[Expres
     if not isinstance(properties, expressions.MapOf):
         message = "a parameter cannot be used as the property map here: write {name: $map.name}"
         raise syntax_error("InvalidParameterUse", message, properties.start)
-    return [
-        expressions.Binary(
+    by_key: dict[str, Expression] = {  # as in any map, the last value of a key wins
+        key: expressions.Binary(
             "=", expressions.Property(Slot(slot), key), bind(value, scope), start=value.start
         )
         for key, value in zip(properties.keys, properties.values, strict=True)
-    ]
+    }
+    return [*by_key.values()]
 
 
 def bind_creation(patterns: list[PathPattern], scope: Scope) -> Create:

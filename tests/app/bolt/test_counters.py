@@ -31,6 +31,8 @@ CASES = [
     ("MATCH (n:A) SET n.c = 3, n:B REMOVE n.c, n:B", {"p": 2, "+l": 1, "-l": 1}, {}),
     (f"{EACH} SET n.a = i, n.b = 2", {"p": 6}, {"p": 1}),
     (f"{EACH} SET n.a = n.a + 1", {"p": 3}, {"p": 1}),
+    ("MERGE (:A {a: 2, a: 1})", {}, {}),
+    ("UNWIND [1, 2] AS i MERGE (:B {a: i, a: 3})", *[{"+n": 1, "+l": 1, "p": 1}] * 2),
     ("MATCH (n:A) FOREACH (i IN [2, 1] | SET n.a = i)", {"p": 2}, {}),
     (
         "UNWIND [1, 2, 3] AS i MERGE (n:B {a: 1}) ON MATCH SET n.a = 1",
