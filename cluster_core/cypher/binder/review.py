@@ -34,6 +34,7 @@ from cluster_core.cypher.parser.expressions import (
     MapOf,
     NodePattern,
     Property,
+    Subscript,
     Variable,
 )
 from cluster_core.cypher.values import Kind
@@ -92,7 +93,7 @@ class _Names:
     """Collects the names that a statement reads, and those that it may create."""
 
     RELEVANT: Final = (
-        *(ElementPattern, HasLabels, Property, clauses.Create, clauses.Merge),
+        *(ElementPattern, HasLabels, Property, Subscript, clauses.Create, clauses.Merge),
         *(clauses.SetLabels, clauses.SetProperty, clauses.SetProperties, clauses.CallProcedure),
     )
 
@@ -124,6 +125,9 @@ class _Names:
                 self._note(((of, it) for it in _labels_in(part.labels)), part.start)
             case Property(Variable(name), key) if self._kinds.get(name, Kind.ANY) in _ELEMENT:
                 self._read.append((part.start, "key", key))
+            case Subscript(Variable(name), Constant(str(key))):
+                if self._kinds.get(name, Kind.ANY) in _ELEMENT:
+                    self._read.append((part.index.start, "key", key))
             case clauses.Create(patterns):
                 self._create(patterns)
             case clauses.Merge(pattern):

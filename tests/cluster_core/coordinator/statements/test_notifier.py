@@ -70,6 +70,7 @@ async def test_unknown_names_are_reported_once_at_their_positions(cluster):
             ("Rela", "TOWS"),
             ("Prop", "tons"),
         ],
+        "MATCH (s:Ship) RETURN s['name'], s['nmae']": [("Prop", "nmae")],
         "RETURN COUNT { (:Port)<-[:LEFT]-() }": [("Rela", "LEFT")],
         "MATCH (s:Shp) SET s.seen = true": [("Labe", "Shp)")],
     }.items():
