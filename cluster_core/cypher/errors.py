@@ -62,6 +62,8 @@ class CypherError(InvalidRequest):
     title = "The statement is not valid"
     wording = ""
     """Neo4j's words for this error, if programs search for them. Bolt's message starts so."""
+    neo4j_code = ""
+    """Bolt's code after ``Neo.ClientError.``, where Neo4j's does not follow from ``type``."""
 
     def __init__(
         self,
@@ -88,6 +90,11 @@ class CypherError(InvalidRequest):
     def worded(self, wording: str) -> Self:
         """Set :attr:`wording`, and return this error."""
         self.wording = wording
+        return self
+
+    def coded(self, neo4j_code: str) -> Self:
+        """Set :attr:`neo4j_code`, and return this error."""
+        self.neo4j_code = neo4j_code
         return self
 
     def detached(self) -> Self:
@@ -142,6 +149,8 @@ SchemaFault = Literal[
     "EquivalentSchemaRuleAlreadyExists",
     "IndexAlreadyExists",
     "ConstraintAlreadyExists",
+    "IndexWithNameAlreadyExists",
+    "ConstraintWithNameAlreadyExists",
     "IndexDropFailed",
     "ConstraintDropFailed",
     "ConstraintCreationFailed",

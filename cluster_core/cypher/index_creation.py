@@ -66,6 +66,8 @@ def _conflict(wanted: Index, existing: Index) -> tuple[SchemaFault, str]:
             f"An equivalent {noun} already exists, `{name}`.",
         )
     if wanted.name == name:
+        is_index = noun == "index"
+        fault = "IndexWithNameAlreadyExists" if is_index else "ConstraintWithNameAlreadyExists"
         return fault, f"{called}. Choose another name."
     if wanted.property_type != existing.property_type:
         required = f"`{name}` requires {existing.property_type}"

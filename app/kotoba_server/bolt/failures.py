@@ -210,7 +210,8 @@ def _code_of(error: KotobaError, *, commits: bool) -> _Code:
     if isinstance(error, ProcedureCallFailed):
         return _Code("ClientError.Procedure.ProcedureCallFailed", _DATA)
     if isinstance(error, CypherError) and not isinstance(error, UnsupportedCommand):
-        return _OF_STATEMENTS[error.type]
+        code = _OF_STATEMENTS[error.type]
+        return code._replace(name=f"ClientError.{error.neo4j_code}") if error.neo4j_code else code
     if error.extra.get("name") == "timeout_ms":  # the transaction was open for too long
         return _OF_CLASSES[OutcomeUnknown]
     return next(_OF_CLASSES[kind] for kind in type(error).__mro__ if kind in _OF_CLASSES)

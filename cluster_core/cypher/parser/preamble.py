@@ -27,6 +27,9 @@ _OPTIONS: Final = {
 }
 """Neo4j's query options. They select among its planners and runtimes, and have no effect here."""
 _OPTION_NAMES: Final = {name.upper(): name for name in _OPTIONS}
+_MAJOR_VERSIONS: Final = ("1", "2", "3", "4", "5", "25")
+"""All that Cypher has had. Each is read as Cypher 5."""
+_INVALID: Final = "Statement.ArgumentError"
 
 
 def preamble(parser: TokenStream) -> Mode:
@@ -35,24 +38,30 @@ def preamble(parser: TokenStream) -> Mode:
     options: dict[str, str] = {}
     while parser.key == "CYPHER" or parser.key in _MODES:
         if parser.accept("CYPHER"):
-            parser.accept(NUMBER)
+            _version(parser)
             while parser.token.is_name and parser.keys[parser.position + 1] == "=":
                 _option(parser, options)
         elif mode in ("run", _MODES[parser.key]):
             mode = _MODES[parser.take().key]
         else:
-            raise parser.refusal("EXPLAIN and PROFILE cannot be combined")
+            raise parser.refusal("EXPLAIN and PROFILE cannot be combined").coded(_INVALID)
     return mode
+
+
+def _version(parser: TokenStream) -> None:
+    if parser.key == NUMBER and parser.token.text.partition(".")[0] not in _MAJOR_VERSIONS:
+        raise parser.unexpected("a version of Cypher, such as 5").coded(_INVALID)
+    parser.accept(NUMBER)
 
 
 def _option(parser: TokenStream, options: dict[str, str]) -> None:
     if (name := _OPTION_NAMES.get(parser.key)) is None:
-        raise parser.unexpected(f"an option ({', '.join(_OPTIONS)})")
+        raise parser.unexpected(f"an option ({', '.join(_OPTIONS)})").coded(_INVALID)
     parser.expect(parser.key, "=")
     if (value := parser.key.lower()) not in _OPTIONS[name]:
-        raise parser.unexpected(f"a value of {name} ({', '.join(_OPTIONS[name])})")
+        raise parser.unexpected(f"a value of {name} ({', '.join(_OPTIONS[name])})").coded(_INVALID)
     if options.setdefault(name, value) != value:
-        raise parser.refusal(f"the option {name} has two different values")
+        raise parser.refusal(f"the option {name} has two different values").coded(_INVALID)
     parser.take()
 
 

@@ -79,7 +79,9 @@ def _create_statement(index: Index) -> str:
         properties = f"EACH [{properties[1:-1]}]"
     if (search := index.search) is not None:
         config = ",".join(f"{_quoted(name)}: {_literal(value)}" for name, value in search.config)
-        properties += f" OPTIONS {{indexConfig: {{{config}}}, indexProvider: '{search.provider}'}}"
+        is_default = search.provider == kind.providers[0]
+        provider = "" if is_default else f", indexProvider: '{search.provider}'"
+        properties += f" OPTIONS {{indexConfig: {{{config}}}{provider}}}"
     if not index.is_constraint:
         return f"CREATE {index.kind.upper()} INDEX {head} ON {properties}"
     requirement = kind.requirement.format(entity=_entity(index), type=index.property_type)
@@ -162,7 +164,8 @@ async def _named(store: Store, name: str) -> Index:
     for index in await store.indexes():
         if index.name == name and _index_kind(index):
             return index
-    raise argument_error(f"No such index `{name!s:.256}`. SHOW INDEXES lists them.")
+    message = f"No such index `{name!s:.256}`. SHOW INDEXES lists them."
+    raise argument_error(message).coded("Schema.IndexNotFound")
 
 
 async def _await_indexes(store: Store, _seconds: int | None = None) -> Records:

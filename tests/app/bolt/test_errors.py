@@ -27,6 +27,8 @@ SCHEMA = (
 EQUIVALENT = "ClientError.Schema.EquivalentSchemaRuleAlreadyExists"
 INDEX_EXISTS = "ClientError.Schema.IndexAlreadyExists"
 CONSTRAINT_EXISTS = "ClientError.Schema.ConstraintAlreadyExists"
+INDEX_NAMED = "ClientError.Schema.IndexWithNameAlreadyExists"
+CONSTRAINT_NAMED = "ClientError.Schema.ConstraintWithNameAlreadyExists"
 INDEX_DROP_FAILED = "DatabaseError.Schema.IndexDropFailed"
 SYNTAX = "ClientError.Statement.SyntaxError"
 UNSUPPORTED = "ClientError.Statement.UnsupportedAdministrationCommand"
@@ -64,8 +66,8 @@ async def run(runner, statement):
         (SCHEMA[3], EQUIVALENT, "An equivalent constraint already exists"),
         (SCHEMA[4], EQUIVALENT, "An equivalent constraint already exists"),
         ("CREATE INDEX other FOR (n:A) ON (n.a)", INDEX_EXISTS, "already exists an index"),
-        ("CREATE INDEX by_a FOR (n:B) ON (n.a)", INDEX_EXISTS, "an index called `by_a`"),
-        ("CREATE INDEX one_key FOR (n:B) ON (n.a)", CONSTRAINT_EXISTS, "a constraint called"),
+        ("CREATE INDEX by_a FOR (n:B) ON (n.a)", INDEX_NAMED, "an index called `by_a`"),
+        ("CREATE INDEX one_key FOR (n:B) ON (n.a)", CONSTRAINT_NAMED, "a constraint called"),
         (
             "CREATE CONSTRAINT FOR (n:U) REQUIRE n.key IS UNIQUE",
             CONSTRAINT_EXISTS,
@@ -104,6 +106,30 @@ async def test_an_error_has_the_neo4j_code_and_message(session, statement, code,
         await run(transaction, statement)
     assert raised.value.code == f"Neo.{code}"
     assert fragment in raised.value.message
+
+
+@pytest.mark.parametrize(
+    ("statement", "code", "tck_type"),
+    [
+        ("CYPHER 99 RETURN 1", "Statement.ArgumentError", "SyntaxError"),
+        ("CYPHER runtime=fast RETURN 1", "Statement.ArgumentError", "SyntaxError"),
+        ("EXPLAIN PROFILE RETURN 1", "Statement.ArgumentError", "SyntaxError"),
+        ("RETURN 1 LIMIT $negative", "Statement.ArgumentError", "SyntaxError"),
+        ("RETURN 1 SKIP $nothing", "Statement.TypeError", "SyntaxError"),
+        ("WITH $nothing AS n CREATE (n)-[:R]->()", "Statement.ArgumentError", "TypeError"),
+        ("UNWIND [$negative] AS n SET n.a = 1", "Statement.ArgumentError", "TypeError"),
+        ("CALL db.awaitIndex('absent')", "Schema.IndexNotFound", "ArgumentError"),
+    ],
+)
+async def test_only_bolt_has_neo4js_code_where_it_differs_from_the_type(
+    session, cluster, statement, code, tck_type
+):
+    parameters = {"negative": -1, "nothing": None}
+    with pytest.raises(Neo4jError) as over_bolt:
+        await (await session.run(statement, parameters)).values()
+    with pytest.raises(KotobaError) as embedded:
+        await cluster.execute_cypher(statement, parameters)
+    assert (over_bolt.value.code, embedded.value.type) == (f"Neo.ClientError.{code}", tck_type)
 
 
 @pytest.mark.parametrize(

@@ -199,7 +199,10 @@ class Amount:
                 "InvalidArgumentType",
                 f"{self.consumer} takes an integer, not {found}",
             )
-        raise CypherError("SyntaxError", reason, message, offset=self.start)
+        code = "Statement.TypeError" if amount is None else ""
+        if type(amount) in (int, float):
+            code = "Statement.ArgumentError"
+        raise CypherError("SyntaxError", reason, message, offset=self.start).coded(code)
 
 
 @dataclass

@@ -137,7 +137,8 @@ def create(
 def end_node(value: Datum) -> Node:
     if type(value) is not Node:
         found = "null" if value is None else kind_of(value)
-        raise type_error(f"both ends of a new relationship must be nodes, not {found}")
+        error = type_error(f"both ends of a new relationship must be nodes, not {found}")
+        raise error.coded("Statement.ArgumentError") if value is None else error
     return value
 
 
@@ -244,7 +245,8 @@ async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
     if subject is None:
         return
     if not isinstance(subject, Node if isinstance(change, SetLabels) else Element):
-        raise type_error(f"this SET or REMOVE cannot be applied to {kind_of(subject)}")
+        error = type_error(f"this SET or REMOVE cannot be applied to {kind_of(subject)}")
+        raise error.coded("Statement.ArgumentError") if isinstance(change, SetProperty) else error
     if subject.properties is None:
         await run.load((subject,))
     if isinstance(change, SetLabels):

@@ -109,10 +109,14 @@ async def test_show_filters(node, command, names):
         ("LOOKUP INDEX {} FOR (d) ON EACH labels(d)", "EquivalentSchemaRule", True),
         ("LOOKUP INDEX other {} FOR ()-[r]-() ON EACH type(r)", "Index", True),
         ("TEXT INDEX other {} FOR (d:Dock) ON (d.code)", "Index", True),
-        ("POINT INDEX words {} FOR (d:Dock) ON (d.code)", "Index", True),
-        ("INDEX `a`` b` {} FOR (d:Dock) ON (d.depth)", "Constraint", True),
-        ("CONSTRAINT `a`` b` {} FOR (d:Dock) REQUIRE d.depth IS UNIQUE", "Constraint", True),
-        ("CONSTRAINT words {} FOR (d:Dock) REQUIRE d.depth IS UNIQUE", "Index", False),
+        ("POINT INDEX words {} FOR (d:Dock) ON (d.code)", "IndexWithName", True),
+        ("INDEX `a`` b` {} FOR (d:Dock) ON (d.depth)", "ConstraintWithName", True),
+        (
+            "CONSTRAINT `a`` b` {} FOR (d:Dock) REQUIRE d.depth IS UNIQUE",
+            "ConstraintWithName",
+            True,
+        ),
+        ("CONSTRAINT words {} FOR (d:Dock) REQUIRE d.depth IS UNIQUE", "IndexWithName", False),
     ],
 )
 async def test_a_conflict_creates_nothing(node, statement, fault, is_optional):

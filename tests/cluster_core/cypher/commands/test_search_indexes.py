@@ -79,13 +79,18 @@ async def test_create_statement_recreates_a_dropped_index(node):
     assert await rows_of(node, shown) == before
 
 
+async def test_a_create_statement_omits_the_default_provider(server):
+    shown = "SHOW INDEXES YIELD name, createStatement WHERE name = 'words' RETURN createStatement"
+    assert (await value_of(server, shown)).endswith("`fulltext.eventually_consistent`: false}}")
+
+
 @pytest.mark.parametrize(
     ("command", "fault"),
     [
         ("CREATE VECTOR INDEX near FOR (n:Doc) ON n.v", "EquivalentSchemaRuleAlreadyExists"),
         ("CREATE VECTOR INDEX other FOR (n:Doc) ON n.v", "IndexAlreadyExists"),
         ("CREATE FULLTEXT INDEX FOR (n:Note|Doc) ON EACH [n.text, n.title]", "IndexAlreadyExists"),
-        ("CREATE INDEX words FOR (n:Doc) ON n.k", "IndexAlreadyExists"),
+        ("CREATE INDEX words FOR (n:Doc) ON n.k", "IndexWithNameAlreadyExists"),
         (
             "CALL db.index.vector.createNodeIndex('b', 'Doc', 'v', 2, 'cosine')",
             "IndexAlreadyExists",

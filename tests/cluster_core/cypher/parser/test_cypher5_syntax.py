@@ -102,6 +102,8 @@ async def test_merge_reads_the_properties_of_its_earlier_nodes():
     ("prefix", "mode"),
     [
         ("CYPHER", "run"),
+        ("CYPHER 4.4", "run"),
+        ("CYPHER 25", "run"),
         ("CYPHER 5 runtime = Slotted planner=dp replan=force EXPLAIN", "explain"),
         ("CYPHER runtime = parallel parallelRuntimeSupport=all", "run"),
         ("PROFILE CYPHER runtime=parallel CYPHER inferSchemaParts=off USE neo4j", "profile"),
@@ -115,6 +117,7 @@ def test_options_and_modes_come_in_any_order(prefix, mode):
 @pytest.mark.parametrize(
     ("marked", "said"),
     [
+        ("CYPHER »99 RETURN 1", "a version of Cypher"),
         ("CYPHER »speed=high RETURN 1", "expected an option"),
         ("CYPHER runtime=»fast RETURN 1", "slotted"),
         ("CYPHER replan=skip replan=»force RETURN 1", "two different values"),
