@@ -32,7 +32,8 @@ def main(arguments: list[str] | None = None) -> int:
     for name, drawn in sample(options.corpus, options.seed, options.count).items():
         chosen = [case for case in drawn if any(options.only in s.text for s in case.statements)]
         distinct = {repr(statement) for case in chosen for statement in case.statements}
-        print(f"{name}: {len(distinct):,} distinct statements in {len(chosen):,} cases", flush=True)
+        texts = {statement.text for case in chosen for statement in case.statements}
+        print(f"{name}: {len(distinct):,} distinct statements of {len(texts):,} texts", flush=True)
         cases += chosen
     if not cases:
         parser.error("these options select no case")

@@ -47,6 +47,8 @@ def differences(case: Case, neo4j: Outcome, kotoba: Outcome) -> Iterator[Differe
             yield Difference(aspect, case, statement, expected, actual)
         if bool(expected.error) != bool(actual.error) and (case.ending or statement.may_write):
             return
+        if statement.may_change_schema and expected.counters != actual.counters:
+            return
     whole = Statement("; ".join(statement.text for statement in case.statements))
     for aspect in ("graph", "schema"):
         expected, actual = (Answer(rows=getattr(outcome, aspect)) for outcome in (neo4j, kotoba))

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from tests.oracle import known_statements
 from tests.oracle.comparison import Difference, Known
 
 __all__ = ["KNOWN", "subject_of"]
 
-KNOWN: Final[tuple[Known, ...]] = ()
+KNOWN: Final[tuple[Known, ...]] = known_statements.KNOWN
 
 
 def subject_of(difference: Difference) -> str | None:

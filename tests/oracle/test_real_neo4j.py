@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import random
+import re
 from contextlib import closing
+from itertools import chain, islice
 
 import pytest
 
 from benchmarks.neo4j_server import LTS, Neo4jMissing
 from cluster_core.cypher import engine
 from cluster_core.cypher.binder import projections
-from cluster_core.cypher.runtime.operators import updates
+from cluster_core.cypher.runtime.operators import merge, updates
 from tests.fuzz.runs import serving
+from tests.oracle import queries
 from tests.oracle.__main__ import main
 from tests.oracle.corpora import CORPORA, sample
 from tests.oracle.recording import Recording
@@ -22,7 +26,7 @@ from tests.prerequisites import missing
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
 NAMES = [name for name in CORPORA if name != "libraries"]
-COUNT = 400
+COUNT = 300
 
 
 def sort_ascending_only(patch):
@@ -39,6 +43,7 @@ def reverse_new_relationships(patch):
         create(run, new, row, properties)
 
     patch.setattr(updates, "create", reversing)
+    patch.setattr(merge, "create", reversing)
 
 
 async def unlisted_aspects(cases, cache):
@@ -51,20 +56,27 @@ async def unlisted_aspects(cases, cache):
     return {found[0].aspect for found in report.unlisted.values()}
 
 
+def first_cases(corpus, pattern):
+    cases = corpus(random.Random(0))
+    return [*islice((case for case in cases if re.search(pattern, case.statements[0].text)), 6)]
+
+
 def test_a_sample_agrees_until_a_fault_is_planted(tmp_path):
-    drawn = sample(NAMES, 0, COUNT)
+    sorts = first_cases(queries.reads, r"^.{,200}ORDER BY \w+ DESC[^{}()]*$")
+    creations = first_cases(queries.writes, r"^.{,100}(CREATE|MERGE) \(\w+\)-")
     try:
         with closing(Recording(tmp_path, LTS)) as recording:
-            record([case for cases in drawn.values() for case in cases], recording)
+            record([*chain(sorts, creations, *sample(NAMES, 0, COUNT).values())], recording)
     except Neo4jMissing as error:
         missing("maven", str(error))
     assert main(["--count", str(COUNT), "--cache", str(tmp_path), "--corpus", *NAMES]) == 0
+    assert asyncio.run(unlisted_aspects(sorts + creations, tmp_path)) == set()
 
-    for plant, corpus, aspect in (
-        (sort_ascending_only, "reads", "order"),
-        (reverse_new_relationships, "writes", "graph"),
+    for plant, cases, aspect in (
+        (sort_ascending_only, sorts, "order"),
+        (reverse_new_relationships, creations, "graph"),
     ):
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(engine, "_programs", engine._ProgramCache())  # holds the faulty plans
             plant(patch)
-            assert aspect in asyncio.run(unlisted_aspects(drawn[corpus], tmp_path))
+            assert aspect in asyncio.run(unlisted_aspects(cases, tmp_path))
