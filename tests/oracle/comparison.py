@@ -42,15 +42,17 @@ class Known(NamedTuple):
 def differences(case: Case, neo4j: Outcome, kotoba: Outcome) -> Iterator[Difference]:
     """Yield one difference for each aspect, until the two databases have a reason to diverge."""
     statements = [*case.statements, Statement(case.ending or "")]
+    schemas_differ = False
     for statement, expected, actual in zip(statements, neo4j.answers, kotoba.answers, strict=False):
+        if schemas_differ and (statement.may_change_schema or "SHOW" in statement.text):
+            continue
         for aspect in _aspects(expected, actual, statement.ordered):
             yield Difference(aspect, case, statement, expected, actual)
         if bool(expected.error) != bool(actual.error) and (case.ending or statement.may_write):
             return
-        if statement.may_change_schema and expected.counters != actual.counters:
-            return
+        schemas_differ |= statement.may_change_schema and expected.counters != actual.counters
     whole = Statement("; ".join(statement.text for statement in case.statements))
-    for aspect in ("graph", "schema"):
+    for aspect in ("graph",) if schemas_differ else ("graph", "schema"):
         expected, actual = (Answer(rows=getattr(outcome, aspect)) for outcome in (neo4j, kotoba))
         if repr(expected) != repr(actual):
             yield Difference(aspect, case, whole, expected, actual)

@@ -35,6 +35,7 @@ _ADVICE: Final = {
     *("UnsatisfiableRelationshipTypeExpression", "RepeatedRelationshipReference"),
 }
 """Kotoba has only the first, for fewer statements."""
+_SEVERAL_PROPERTIES: Final = r"(?s)SET\s+\w+ \+?= |(?:SET|REMOVE)\s+(\w+)\..*(,|SET|REMOVE)\s+\1\."
 
 
 def _when(*, text: str = "", neo4j: str = "", kotoba: str = "", codes: str = ".*"):
@@ -64,9 +65,7 @@ def _counts_absent_nulls(difference: Difference) -> bool:
     return (
         differing.keys() <= {"properties-set", "contains-updates"}
         and neo4j.counters.get("properties-set", 0) > kotoba.counters.get("properties-set", 0)
-        and bool(
-            re.search(r"SET \w+ \+?= |(?:SET|REMOVE) (\w+)\..*(,|SET|REMOVE) \1\.", statement.text)
-        )
+        and bool(re.search(_SEVERAL_PROPERTIES, statement.text))
     )
 
 
@@ -85,7 +84,7 @@ def _returns_deleted(difference: Difference) -> bool:
 
 def _indexes_unique_properties(difference: Difference) -> bool:
     _, case, statement, neo4j, _ = difference
-    index = re.match(r"CREATE (?:RANGE )?INDEX .*IF NOT EXISTS FOR .*?(:\w+)", statement.text)
+    index = re.search(r"CREATE (?:RANGE )?INDEX .*IF NOT EXISTS\s+FOR .*?(:\w+)", statement.text)
     earlier = case.statements[: case.statements.index(statement)] if index else ()
     return not neo4j.counters and any("UNIQUE" in s.text and index[1] in s.text for s in earlier)
 
@@ -102,6 +101,7 @@ KNOWN: Final = (
     Known("Leniency", "accepted", _is_restricted),
     Known("Notifications", "notifications", _lacks_advice),
     Known("Counters", "counters", _counts_absent_nulls),
+    Known("Counters", "counters", _when(text=r"CALL db\.(create\.set|index\.vector\.create)")),
     Known("Stored numbers", "rows", _has_equal_numbers),
     Known("Stored numbers", "graph", _has_equal_numbers),
     Known("`DELETE`", "rows", _returns_deleted),
