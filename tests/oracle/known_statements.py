@@ -35,6 +35,7 @@ _ADVICE: Final = {
     *("UnsatisfiableRelationshipTypeExpression", "RepeatedRelationshipReference"),
 }
 """Kotoba has only the first, for fewer statements."""
+_BAD_INDEX: Final = "^properties: must be distinct|^There is no full-text analyzer"
 _SEVERAL_PROPERTIES: Final = r"(?s)SET\s+\w+ \+?= |(?:SET|REMOVE)\s+(\w+)\..*(,|SET|REMOVE)\s+\1\."
 
 
@@ -72,14 +73,14 @@ def _counts_absent_nulls(difference: Difference) -> bool:
 def _has_equal_numbers(difference: Difference) -> bool:
     """Neo4j converts a stored list to floats, and returns the key that it sought in an index."""
     _, case, _, neo4j, kotoba = difference
-    is_mixed = re.search(r"\[1, 2\.5]|(\{\w+:|\.\w+ =) \d+\.0\b", repr(case.statements))
+    is_mixed = re.search(r"\[1, 2\.5]|(\{'?\w+'?:|\.\w+ =) \d+\.0\b", repr(case.statements))
     theirs, ours = (sorted(re.sub(r"\.0\b", "", repr(r)) for r in a.rows) for a in (neo4j, kotoba))
     return bool(is_mixed) and theirs == ours
 
 
 def _returns_deleted(difference: Difference) -> bool:
     is_blank = re.search(r"': \[(\[]|''), \{}]", repr(difference.neo4j.rows))
-    return bool(is_blank and re.search(r"DELETE \w+ RETURN \[?\w+]?$", difference.statement.text))
+    return bool(is_blank and re.search(r"DELETE \w+ RETURN \S+$", difference.statement.text))
 
 
 def _indexes_unique_properties(difference: Difference) -> bool:
@@ -95,10 +96,28 @@ def _lacks_point_options(difference: Difference) -> bool:
     return is_spatial and len(neo4j.rows) == len(kotoba.rows)
 
 
+def _has_backward_range(difference: Difference) -> bool:
+    return any(
+        parameters[first] == parameters[last] + 1
+        for text, parameters, _ in difference.case.statements
+        for first, last in re.findall(r"range\(\$(p\d+), \$(p\d+), 2\)", text)
+    )
+
+
+def _loses_import(difference: Difference) -> bool:
+    lost = re.match(r"Variable `(\w+)` not defined", difference.neo4j.message)
+    return bool(lost and re.search(rf"CALL \({lost[1]}\) .* WITH \*", difference.statement.text))
+
+
 _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 
 KNOWN: Final = (
     Known("Leniency", "accepted", _is_restricted),
+    Known("Faults of Neo4j", "accepted", _loses_import),
+    *(
+        Known("Faults of Neo4j", part, _has_backward_range)
+        for part in ("rows", "counters", "graph")
+    ),
     Known("Notifications", "notifications", _lacks_advice),
     Known("Counters", "counters", _counts_absent_nulls),
     Known("Counters", "counters", _when(text=r"CALL db\.(create\.set|index\.vector\.create)")),
@@ -119,7 +138,7 @@ KNOWN: Final = (
             _when(kotoba="is used twice, but a relationship matches only once"),
             _when(text=r"AS (``|\w+\$)", codes="/SyntaxError"),
             _when(text="MERGE", kotoba="needs exactly one type, not 0"),
-            _when(text="IF NOT EXISTS", kotoba="properties: must be distinct"),
+            _when(text="IF NOT EXISTS", kotoba=_BAD_INDEX),
         )
     ),
     *(
@@ -127,6 +146,7 @@ KNOWN: Final = (
         for rule in (
             _when(codes="SyntaxError/TypeError", neo4j="^Type mismatch"),
             _when(codes="SyntaxError/ArgumentError", neo4j="Invalid option provided"),
+            _when(codes=r"\w+AlreadyExists/(ArgumentError|Invalid)", kotoba=_BAD_INDEX),
             _when(codes="SyntaxError/ProcedureNotFound", neo4j="standalone call"),
             _when(codes="SyntaxError/ConstraintValidationFailed", neo4j="^Colon"),
             _when(codes="TypeError/SemanticError", neo4j="^Collections containing null"),

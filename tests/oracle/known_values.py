@@ -9,6 +9,8 @@ import re
 from functools import partial
 from typing import Final
 
+import pytest
+
 from tests.oracle.comparison import Difference, Known
 
 __all__ = ["KNOWN"]
@@ -27,38 +29,41 @@ _MASKS: Final = (
         r"(?<=\[)'\w+'(, '\w+')+(?=])",
         lambda m: str(sorted(m[0].split(", "))),
     ),
-    ("Search", r"vector\.query\w+\([^;]*$", _FLOAT, lambda m: f"{float(m[0]):.2f}"),
-    (
-        "Stored numbers",
-        "(?i)embedding|properties\\(|vector",
-        _FLOAT,
-        lambda m: f"{float(m[0]):.6g}",
-    ),
 )
 """A subject, a pattern for statements, and a substitution in the text of their rows."""
+_MARGINS: Final = (
+    ("Stored numbers", r"(?i)embedding|properties\(|vector", 1e-7),
+    ("Search", r"vector\.query\w+\([^;]*$", 5e-3),
+)
+"""A subject, a pattern for statements, and the relative error of their floats."""
 
 
-def _agrees(difference: Difference, masks) -> bool:
-    def masked(row) -> str:
-        text = repr(row)
-        for _, statements, pattern, replacement in masks:
-            if re.search(statements, difference.statement.text):
-                text = re.sub(pattern, replacement, text)
-        return text
-
-    answers = difference.neo4j, difference.kotoba
-    theirs, ours = (sorted(filter(None, map(masked, answer.rows))) for answer in answers)
-    return theirs == ours
+def _masked(rows, statement: str, masks) -> list[tuple[str, list[float]]]:
+    texts = [*map(repr, rows)]
+    for _, statements, pattern, replacement in masks:
+        if re.search(statements, statement):
+            texts = [re.sub(pattern, replacement, text) for text in texts]
+    return sorted(
+        (re.sub(_FLOAT, "float", text), [*map(float, re.findall(_FLOAT, text))])
+        for text in filter(None, texts)
+    )
 
 
-def _explains(masks, difference: Difference) -> bool:
-    """Only programs of libraries return such values."""
-    is_program = difference.case.topic and len(difference.case.statements) > 1
-    return bool(is_program) and _agrees(difference, masks)
+def _agrees(masks, statements: str, margin: float, difference: Difference) -> bool:
+    _, case, statement, *answers = difference
+    is_program = case.topic and len(case.statements) > 1  # no other case returns such values
+    if not (is_program and re.search(statements, statement.text)):
+        return False
+    theirs, ours = (_masked(answer.rows, statement.text, masks) for answer in answers)
+    return ours == [(text, pytest.approx(floats, rel=margin, abs=0)) for text, floats in theirs]
 
 
+_RULES: Final = (
+    *((mask[0], partial(_agrees, _MASKS[:end], "", 0)) for end, mask in enumerate(_MASKS, 1)),
+    *((subject, partial(_agrees, _MASKS, *rest)) for subject, *rest in _MARGINS),
+)
 KNOWN: Final = tuple(
-    Known(subject, aspect, partial(_explains, _MASKS[:count]))
-    for count, (subject, *_) in enumerate(_MASKS, 1)
+    Known(subject, aspect, rule)
+    for subject, rule in _RULES
     for aspect in ("rows", "graph", "schema")
 )
