@@ -73,7 +73,7 @@ def test_a_sample_agrees_until_a_fault_is_planted(tmp_path):
     assert asyncio.run(unlisted_aspects(sorts + creations, tmp_path)) == set()
 
     for plant, cases, aspect in (
-        (sort_ascending_only, sorts, "order"),
+        (sort_ascending_only, sorts, "rows"),
         (reverse_new_relationships, creations, "graph"),
     ):
         with pytest.MonkeyPatch.context() as patch:
