@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from tests.oracle import clauses, fuzzed, libraries, patterns, queries, schema
+from tests.oracle import clauses, functions, fuzzed, libraries, patterns, queries, schema
 from tests.oracle.cases import Case
 from tests.oracle.variants import varied
 
@@ -18,6 +18,7 @@ CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]]
     "writes": (varied(queries.writes, 8), 12),
     "transactions": (varied(queries.transactions, 8), 12),
     "clauses": (clauses.cases, 15),
+    "functions": (functions.cases, 30),
     "schema": (schema.cases, 1),
     "fuzzed": (fuzzed.cases, 1),
     "libraries": (libraries.cases, 5),

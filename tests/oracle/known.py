@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.oracle import known_statements, known_values
+from tests.oracle import known_functions, known_statements, known_values
 from tests.oracle.comparison import Difference, Known
 
 __all__ = ["KNOWN", "subject_of"]
 
-KNOWN: Final[tuple[Known, ...]] = (*known_statements.KNOWN, *known_values.KNOWN)
+KNOWN: Final[tuple[Known, ...]] = (
+    *known_functions.KNOWN,
+    *known_statements.KNOWN,
+    *known_values.KNOWN,
+)
 
 
 def subject_of(difference: Difference) -> str | None:
