@@ -109,6 +109,12 @@ def _loses_import(difference: Difference) -> bool:
     return bool(lost and re.search(rf"CALL \({lost[1]}\) .* WITH \*", difference.statement.text))
 
 
+def _orders_durations(difference: Difference) -> bool:
+    operand = r"(duration\('\w+'\)|\w+\.k)"
+    is_stored = "duration(" in "".join(difference.case.graph.data)
+    return is_stored and bool(re.search(f"{operand} [<>]= {operand}", difference.statement.text))
+
+
 _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 
 KNOWN: Final = (
@@ -118,6 +124,7 @@ KNOWN: Final = (
         Known("Faults of Neo4j", part, _has_backward_range)
         for part in ("rows", "counters", "graph")
     ),
+    Known("Comparison", "rows", _orders_durations),
     Known("Notifications", "notifications", _lacks_advice),
     Known("Counters", "counters", _counts_absent_nulls),
     Known("Counters", "counters", _when(text=r"CALL db\.(create\.set|index\.vector\.create)")),
