@@ -251,6 +251,19 @@ def test_an_edit_keeps_commas_in_labels_and_lines_in_texts(page: Any, db: Client
 
 
 @pytest.mark.slow
+@pytest.mark.full
+def test_an_edit_keeps_nan_and_infinity(page: Any, db: Client) -> None:
+    db.cypher("CREATE (:Gauge {name: 'Gauge', gap: NaN, range: [NaN, 'NaN', 7]})")
+    panel = edit(page, "Gauge")
+    field = panel.get_by_label("Value of range")
+    field.fill(field.input_value().replace("7", "-Infinity"))
+    panel.get_by_role("button", name="Save").click()
+    expect(panel.get_by_role("button", name="Edit")).to_be_visible()
+    saved = find(db, "Gauge").properties
+    assert repr([saved["gap"], saved["range"]]) == "[nan, [nan, 'NaN', -inf]]"
+
+
+@pytest.mark.slow
 def test_an_edge_is_chosen_changed_and_deleted(page: Any, db: Client) -> None:
     made = db.create_edge("OWES", find(db, "Ada").cid, find(db, "Linus").cid, {"name": "a pint"})
     label(page, "OWES").click()
