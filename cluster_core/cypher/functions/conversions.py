@@ -55,7 +55,7 @@ def _to_integer(value: str | float) -> int | None:
         return int(text)
     if not _DECIMAL.fullmatch(text):
         return None
-    if not INT_MIN <= (number := Decimal(text)) <= INT_MAX:
+    if not INT_MIN - 1 < (number := Decimal(text)) <= INT_MAX:
         raise type_error(f"integer overflow: {text[:80]} needs over 64 bits", "NumberOutOfRange")
     return int(number)
 

@@ -27,8 +27,6 @@ _OPTIONS: Final = {
 }
 """Neo4j's query options. They select among its planners and runtimes, and have no effect here."""
 _OPTION_NAMES: Final = {name.upper(): name for name in _OPTIONS}
-_MAJOR_VERSIONS: Final = ("1", "2", "3", "4", "5", "25")
-"""All that Cypher has had. Each is read as Cypher 5."""
 _INVALID: Final = "Statement.ArgumentError"
 
 
@@ -38,7 +36,7 @@ def preamble(parser: TokenStream) -> Mode:
     options: dict[str, str] = {}
     while parser.key == "CYPHER" or parser.key in _MODES:
         if parser.accept("CYPHER"):
-            _version(parser)
+            parser.accept(NUMBER)
             while parser.token.is_name and parser.keys[parser.position + 1] == "=":
                 _option(parser, options)
         elif mode in ("run", _MODES[parser.key]):
@@ -46,12 +44,6 @@ def preamble(parser: TokenStream) -> Mode:
         else:
             raise parser.refusal("EXPLAIN and PROFILE cannot be combined").coded(_INVALID)
     return mode
-
-
-def _version(parser: TokenStream) -> None:
-    if parser.key == NUMBER and parser.token.text.partition(".")[0] not in _MAJOR_VERSIONS:
-        raise parser.unexpected("a version of Cypher, such as 5").coded(_INVALID)
-    parser.accept(NUMBER)
 
 
 def _option(parser: TokenStream, options: dict[str, str]) -> None:

@@ -111,7 +111,6 @@ async def test_an_error_has_the_neo4j_code_and_message(session, statement, code,
 @pytest.mark.parametrize(
     ("statement", "code", "tck_type"),
     [
-        ("CYPHER 99 RETURN 1", "Statement.ArgumentError", "SyntaxError"),
         ("CYPHER runtime=fast RETURN 1", "Statement.ArgumentError", "SyntaxError"),
         ("EXPLAIN PROFILE RETURN 1", "Statement.ArgumentError", "SyntaxError"),
         ("RETURN 1 LIMIT $negative", "Statement.ArgumentError", "SyntaxError"),

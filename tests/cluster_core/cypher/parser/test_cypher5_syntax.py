@@ -104,6 +104,7 @@ async def test_merge_reads_the_properties_of_its_earlier_nodes():
         ("CYPHER", "run"),
         ("CYPHER 4.4", "run"),
         ("CYPHER 25", "run"),
+        ("CYPHER 2025.06", "run"),
         ("CYPHER 5 runtime = Slotted planner=dp replan=force EXPLAIN", "explain"),
         ("CYPHER runtime = parallel parallelRuntimeSupport=all", "run"),
         ("PROFILE CYPHER runtime=parallel CYPHER inferSchemaParts=off USE neo4j", "profile"),
