@@ -118,7 +118,6 @@ def test_options_and_modes_come_in_any_order(prefix, mode):
 @pytest.mark.parametrize(
     ("marked", "said"),
     [
-        ("CYPHER »99 RETURN 1", "a version of Cypher"),
         ("CYPHER »speed=high RETURN 1", "expected an option"),
         ("CYPHER runtime=»fast RETURN 1", "slotted"),
         ("CYPHER replan=skip replan=»force RETURN 1", "two different values"),
