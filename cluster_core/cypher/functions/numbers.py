@@ -51,7 +51,7 @@ def _round(number: float, precision: float = 0, mode: str | None = None) -> floa
     if places < 0:
         raise argument_error("the precision of round() cannot be negative", "NumberOutOfRange")
     if not math.isfinite(number) or places > _PLACES_MAX:
-        return float(number)
+        return number + 0.0
     context = decimal.Context(prec=2 * _PLACES_MAX, rounding=f"ROUND_{mode}")
     rounded = context.quantize(decimal.Decimal(repr(number)), decimal.Decimal(f"1e-{places}"))
     return float(rounded) + 0.0

@@ -35,6 +35,7 @@ async def column_of(node, expression, values):
         ("ceil(x)", [-0.5, 0.0, -inf, nan], [-0.0, 0.0, -inf, nan]),
         ("floor(x)", [-0.0, 0.5], [-0.0, 0.0]),
         ("(-1) ^ x", [inf, INT_MAX], [nan, 1.0]),
+        ("round(x, 500)", [-0.0], [0.0]),
         ("+x", ["a"], ["a"]),
         ("toInteger(x)", ["1234567890123456789.0", "0." + "9" * 20], [1234567890123456789, 0]),
         ("toInteger(x)", ["Infinity", "1e99999999999", "١٢"], [None, None, 12]),
