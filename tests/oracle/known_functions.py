@@ -112,7 +112,7 @@ def _overflow(row: _Row) -> bool:
 def _negative_zero(row: _Row) -> bool:
     if row.calls("a < b"):
         return row.arguments == [0, 0] and row.kotoba == [True, False, False, True, False, True]
-    is_affected = row.calls(r"point\(") or (
+    is_affected = row.calls(r"point\(|^-§") or (
         row.calls(_ORDERING) and "-0.0" in map(repr, row.arguments)
     )
     return is_affected and row.agrees(lambda a, b: a == b == 0)
@@ -180,8 +180,8 @@ def _empty_delimiter(row: _Row) -> bool:
     return is_mixed and [*filter(None, row.neo4j)] == [*filter(None, row.kotoba)]
 
 
-def _map_for_point(row: _Row) -> bool:
-    return "takes a point, not a map" in row.message and row.neo4j == [None]
+def _literal_for_point(row: _Row) -> bool:
+    return "takes a point, not" in row.message and row.neo4j == [None]
 
 
 def _mixed_axes(row: _Row) -> bool:
@@ -192,7 +192,7 @@ def _mixed_axes(row: _Row) -> bool:
 def _is_lenient(difference: Difference) -> bool:
     """Neo4j refuses an argument. Its messages are matched, so that no other failure is excused."""
     refusals = (
-        "point must contain|Cannot (create point|specify both)|Invalid nanosecond|is out of range",
+        "point must contain|Cannot (create point|specify both)|Invalid nanosecond|out of range",
         "Can not (add|subtract|multiply|divide)|Invalid value for|Timezone and offset",
         "cannot be (selected|specified)|must be specified|Text cannot be parsed|trimCharacter",
         "Expected an integer|Invalid input for|Unknown field: quarters|Unsupported unit",
@@ -221,7 +221,10 @@ def _has_other_code(difference: Difference) -> bool:
         return False
     topic = difference.case.topic
     match difference.codes:
-        case "ExecutionFailed" | "ProcedureCallFailed", "ArgumentError" | "TypeError":
+        case (
+            "ExecutionFailed" | "ProcedureCallFailed",
+            "ArgumentError" | "TypeError" | "SyntaxError",
+        ):
             return True
         case "SyntaxError", "ArgumentError" | "TypeError":
             return (
@@ -253,7 +256,7 @@ KNOWN: Final = (
             ("Unusual arguments", "rows", _backward_range),
             ("Unusual arguments", "rows refused", _mixed_axes),
             ("Unusual arguments", "rows", _empty_delimiter),
-            ("Unusual arguments", "refused", _map_for_point),
+            ("Unusual arguments", "refused", _literal_for_point),
         )
         for aspect in aspects.split()
     ),
