@@ -115,10 +115,20 @@ def _orders_durations(difference: Difference) -> bool:
     return is_stored and bool(re.search(f"{operand} [<>]= {operand}", difference.statement.text))
 
 
+def _reads_unfinished_set(difference: Difference) -> bool:
+    _, _, statement, *answers = difference
+    if not (found := re.search(r"SET (\w+)\.(\w+) = \S*\1\.\2.* \1 \{\.\*", statement.text)):
+        return False
+    entry = re.compile(rf"'{found[2]}': \d+")
+    theirs, ours = (sorted(entry.sub("", repr(row)) for row in answer.rows) for answer in answers)
+    return theirs == ours
+
+
 _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 
 KNOWN: Final = (
     Known("Leniency", "accepted", _is_restricted),
+    Known("Faults of Neo4j", "rows", _reads_unfinished_set),
     Known("Faults of Neo4j", "accepted", _loses_import),
     *(
         Known("Faults of Neo4j", part, _has_backward_range)
