@@ -28,6 +28,11 @@ QUICK_START: Final = ("-Xmx3g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 
 _HERE: Final = Path(__file__).parent
 _CLASS_PATH_GOAL: Final = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
+_WITHOUT_FLEET: Final = {
+    "dbms.fleet_manager.enabled": "false",
+    "server.fleet_discovery.enabled": "false",
+}
+"""Newer releases can report to a fleet manager, and broadcast to the local network."""
 _START_S: Final = 300.0
 _STOP_S: Final = 60.0
 
@@ -64,6 +69,7 @@ def neo4j_server(
         "server.memory.pagecache.size": "2g",
         "dbms.security.auth_enabled": "false",
         "dbms.usage_report.enabled": "false",
+        **({} if version.startswith("5.") else _WITHOUT_FLEET),
         **(settings or {}),
     }
     (home / "neo4j.conf").write_text("".join(f"{k}={v}\n" for k, v in configuration.items()))

@@ -9,13 +9,6 @@
       <groupId>org.neo4j</groupId>
       <artifactId>neo4j</artifactId>
       <version>${neo4j.version}</version>
-      <exclusions>
-        <!-- It talks to other machines, and this server must stay on loopback. -->
-        <exclusion>
-          <groupId>org.neo4j</groupId>
-          <artifactId>neo4j-fleet-management</artifactId>
-        </exclusion>
-      </exclusions>
     </dependency>
   </dependencies>
 </project>
