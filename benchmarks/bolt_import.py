@@ -1,94 +1,119 @@
-"""Benchmark of ``kotoba import --from``, against an import of the same graph from CSV files.
+"""Checks ``kotoba import --from`` at scale: copies a Neo4j server, and compares every value.
 
     python -m benchmarks.bolt_import
 
-The source is one Kotoba server on the same machine. Each import goes into a new cluster, and its
-time includes the command's startup. The copy is made at two sizes, to show its peak memory.
+Each side is reduced to the sum of the SHA-256 hashes of its elements. That does not depend on their
+order and, unlike XOR, counts duplicates. The exit code is 1 if the sides differ.
 """
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 import tempfile
-import time
+from collections.abc import Iterable, Iterator
+from hashlib import sha256
 from pathlib import Path
-from typing import Annotated, NamedTuple
+from typing import Annotated, Any, Final
 
 import typer
+from neo4j import READ_ACCESS, Driver, GraphDatabase
 
-from benchmarks.command import start
-from benchmarks.first_load import READY_S, measure, write_files
-from benchmarks.usage import cpu_s
-from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports, node_environment
+from benchmarks.command import say, start
+from benchmarks.first_load import READY_S
+from benchmarks.neo4j_server import LTS, QUICK_START, neo4j_server
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run, node_environment
 
-__all__ = ["main"]
+__all__ = ["digest", "elements", "main"]
+
+_FILL: Final = (
+    "CREATE CONSTRAINT person FOR (n:Person) REQUIRE n.id IS UNIQUE",
+    """
+    UNWIND range(0, $nodes - 1) AS id CALL (id) {
+        CREATE (:Person {
+            id: id, name: '人 ' + id, born: date('1950-01-01') + duration({days: id % 20000}),
+            home: point({longitude: 180 * sin(id), latitude: 90 * cos(id)})
+        })
+    } IN TRANSACTIONS OF 10000 ROWS
+    """,
+    """
+    UNWIND range(0, $relationships - 1) AS i CALL (i) {
+        MATCH (a:Person {id: i % $nodes})
+        MATCH (b:Person {id: toInteger($nodes * (i * 0.6180339887 % 1) ^ 3)})
+        CREATE (a)-[:KNOWS {value: CASE i % 8
+            WHEN 0 THEN i * 1000000007
+            WHEN 1 THEN sqrt(sin(i) + 0.99)
+            WHEN 2 THEN 'é ' + i
+            WHEN 3 THEN i % 3 = 0
+            WHEN 4 THEN [i / 7.0, 1.0 / (i % 100.0)]
+            WHEN 5 THEN datetime({epochSeconds: i * 1999, timezone: 'Europe/Berlin'})
+            WHEN 6 THEN duration({months: i % 13, nanoseconds: -i})
+        END}]->(b)
+    } IN TRANSACTIONS OF 10000 ROWS
+    """,
+)
+"""A graph with hubs, and with values of many types, among them NaN and infinity."""
+_READS: Final = (
+    "MATCH (n) RETURN labels(n), properties(n)",
+    "MATCH (a)-[r]->(b) RETURN [type(r)], properties(r), a.id, b.id",
+)
+_READ_S: Final = 3600.0
+_RAW_STRUCTURES: Final = {
+    bytes([tag]): lambda *fields, tag=tag: (chr(tag), *fields) for tag in b"DtTdIiEXY"
+}
+"""Keeps temporal values and points as they are on the wire. The driver's decoders round some, and
+the importer's are under test."""
 
 
-class _Usage(NamedTuple):
-    wall_s: float
-    command_s: float
-    target_s: float
-    peak_mib: float
+def elements(driver: Driver) -> Iterator[str]:
+    """Yield an exact text for each node and relationship. The property ``id`` identifies a node."""
+    with (
+        driver.session(default_access_mode=READ_ACCESS, fetch_size=-1) as session,
+        session.begin_transaction(timeout=_READ_S) as reading,
+    ):
+        connection: Any = reading._connection
+        connection.hydration_handler.struct_hydration_functions.update(_RAW_STRUCTURES)
+        for statement in _READS:
+            for names, properties, *ends in reading.run(statement):
+                yield repr((ends, sorted(names), sorted(properties.items())))
 
 
-def _import(folder: Path, servers: int, *options: str) -> _Usage:
-    with LocalCluster(servers) as target:
-        target.wait_ready(READY_S)
-        kotoba = str(Path(sys.executable).with_name("kotoba"))
-        state = folder / f"{target.folder.name}.state"
-        command = [kotoba, f"--url={target.urls[0]}", "import", f"--state={state}", *options]
-        began, before_s = time.monotonic(), sum(cpu_s(target))
-        with subprocess.Popen(command, env=node_environment(), stdout=subprocess.DEVNULL) as child:
-            _, status, used = os.wait4(child.pid, 0)
-            child.returncode = os.waitstatus_to_exitcode(status)
-        if child.returncode:
-            raise subprocess.CalledProcessError(child.returncode, command)
-        wall_s, target_s = time.monotonic() - began, sum(cpu_s(target)) - before_s
-        return _Usage(wall_s, used.ru_utime + used.ru_stime, target_s, used.ru_maxrss / 1024)
-
-
-def _copy(folder: Path, servers: int, files: list[str]) -> tuple[_Usage, float]:
-    """Return the usage of a copy of the graph in ``files``, and the CPU time of its source."""
-    (port,) = free_ports(1)
-    with LocalCluster(1, bolt_port=port, options={"partition_count": 4}) as source:
-        source.wait_ready(READY_S)
-        measure(source, "import", "--bulk", "--again", *files)
-        measure(source, "cypher", "MATCH ()-->() RETURN count(*)")  # warms its cache
-        before_s = sum(cpu_s(source))
-        usage = _import(folder, servers, f"--from=neo4j://127.0.0.1:{port}")
-        return usage, sum(cpu_s(source)) - before_s
-
-
-def _print(way: str, rows: int, usage: _Usage, source_s: float = 0.0) -> None:
-    print(
-        f"{way:7} {rows:9,} rows {rows / usage.wall_s:7,.0f} rows/s  peak {usage.peak_mib:4.0f} MiB"
-        f"  CPU: command {usage.command_s:.1f} s, target {usage.target_s:.1f} s,"
-        f" source {source_s:.1f} s",
-        flush=True,
-    )
+def digest(texts: Iterable[str]) -> str:
+    """Return the size and the hash of a multiset."""
+    count = total = 0
+    for text in texts:
+        count += 1
+        total += int.from_bytes(sha256(text.encode()).digest())
+    return f"{count:,} elements, digest {total % (1 << 256):064x}"
 
 
 def main(
-    vertices: Annotated[int, typer.Option(min=4)] = 30_000,
-    edges: Annotated[int, typer.Option(min=0)] = 150_000,
-    servers: Annotated[int, typer.Option(min=1, help="Servers of the target.")] = 3,
+    vertices: Annotated[int, typer.Option(min=1)] = 100_000,
+    edges: Annotated[int, typer.Option(min=0)] = 1_000_000,
+    servers: Annotated[int, typer.Option(min=1, help="Servers of the target.")] = 1,
 ) -> None:
-    """Copy a quarter of the graph and all of it over Bolt, and import it from files."""
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        for divisor in (4, 1):
-            rows = vertices // divisor + edges // divisor
-            files = write_files(folder, vertices // divisor, edges // divisor)
-            copy, source_s = _copy(folder, servers, files)
-            _print("--from", rows, copy, source_s)
-        direct = _import(folder, servers, *files)
-        _print("files", rows, direct)
-    cpu = (direct.command_s + direct.target_s) / (copy.command_s + copy.target_s + source_s)
-    print(
-        f"--from has {direct.wall_s / copy.wall_s:.2f} times the speed of files; by CPU, {cpu:.2f}"
-    )
+    """Fill a Neo4j server, copy it into a new cluster, and compare both by value."""
+    port = free_run(servers)
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        neo4j_server(Path(folder, "neo4j"), jvm_options=QUICK_START) as neo4j,
+        LocalCluster(servers, bolt_port=port) as cluster,
+        GraphDatabase.driver(neo4j.url) as source,
+        GraphDatabase.driver(f"bolt://{HOST}:{port}") as target,
+    ):
+        say(f"filling Neo4j {LTS}")
+        with source.session() as session:
+            for statement in _FILL:
+                session.run(statement, nodes=vertices, relationships=edges).consume()
+        cluster.wait_ready(READY_S)
+        kotoba = str(Path(sys.executable).with_name("kotoba"))
+        command = [kotoba, f"--url={cluster.urls[0]}", "import", f"--from={neo4j.url}"]
+        subprocess.run(command, cwd=folder, env=node_environment(), check=True)
+        say("comparing")
+        original, copy = digest(elements(source)), digest(elements(target))
+    print(f"Neo4j   {original}\nKotoba  {copy}")
+    if original != copy:
+        raise typer.Exit(1)
 
 
 if __name__ == "__main__":
