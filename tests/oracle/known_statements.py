@@ -124,11 +124,27 @@ def _reads_unfinished_set(difference: Difference) -> bool:
     return theirs == ours
 
 
+def _toggles_labels(difference: Difference) -> bool:
+    """Neo4j runs both clauses for one row after the other. The net change must be the same."""
+    _, _, statement, neo4j, kotoba = difference
+    theirs, ours = dict(neo4j.counters), dict(kotoba.counters)
+    for counters in (theirs, ours):
+        counters["net"] = counters.pop("labels-added", 0) - counters.pop("labels-removed", 0)
+    return theirs == ours and "SET" in statement.text and "REMOVE" in statement.text
+
+
+def _has_unreachable_write(difference: Difference) -> bool:
+    """Neo4j takes the type from its plan, which lacks what follows a false condition."""
+    _, _, _, neo4j, kotoba = difference
+    return neo4j.query_type == "r" and difference.statement.may_write and not kotoba.counters
+
+
 _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 
 KNOWN: Final = (
     Known("Leniency", "accepted", _is_restricted),
     Known("Faults of Neo4j", "rows", _reads_unfinished_set),
+    Known("Leniency", "accepted", _when(text=r"(COUNT|COLLECT|EXISTS) {", neo4j="inside of aggr")),
     Known("Faults of Neo4j", "accepted", _loses_import),
     *(
         Known("Faults of Neo4j", part, _has_backward_range)
@@ -138,6 +154,8 @@ KNOWN: Final = (
     Known("Notifications", "notifications", _lacks_advice),
     Known("Counters", "counters", _counts_absent_nulls),
     Known("Counters", "counters", _when(text=r"CALL db\.(create\.set|index\.vector\.create)")),
+    Known("Counters", "counters", _toggles_labels),
+    Known("Query type", "query_type", _has_unreachable_write),
     Known("Stored numbers", "rows", _has_equal_numbers),
     Known("Stored numbers", "graph", _has_equal_numbers),
     Known("`DELETE`", "rows", _returns_deleted),
@@ -162,6 +180,7 @@ KNOWN: Final = (
         Known("Error codes", "error", rule)
         for rule in (
             _when(codes="SyntaxError/TypeError", neo4j="^Type mismatch"),
+            _when(codes="SyntaxError/ArgumentError", neo4j="^Type mismatch", kotoba="^this SET"),
             _when(codes="SyntaxError/ArgumentError", neo4j="Invalid option provided"),
             _when(codes=r"\w+AlreadyExists/(ArgumentError|Invalid)", kotoba=_BAD_INDEX),
             _when(codes="SyntaxError/ProcedureNotFound", neo4j="standalone call"),
