@@ -208,8 +208,7 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
 
 
 def amount_of(amount: Expression | None, consumer: str, builder: PlanBuilder) -> rows.Amount | None:
-    return (
-        None
-        if amount is None
-        else rows.Amount(evaluator_of(amount, builder), consumer, amount.start)
-    )
+    if amount is None:
+        return None
+    is_literal = isinstance(amount, Constant)
+    return rows.Amount(evaluator_of(amount, builder), consumer, amount.start, is_literal)

@@ -183,6 +183,7 @@ class Amount:
     evaluator: Evaluator
     consumer: str
     start: int
+    is_literal: bool
     base: Amount | None = None
     """A count that is added to this one."""
 
@@ -199,7 +200,7 @@ class Amount:
                 "InvalidArgumentType",
                 f"{self.consumer} takes an integer, not {found}",
             )
-        code = "Statement.TypeError" if amount is None else ""
+        code = "Statement.TypeError" if amount is None and not self.is_literal else ""
         if type(amount) in (int, float):
             code = "Statement.ArgumentError"
         raise CypherError("SyntaxError", reason, message, offset=self.start).coded(code)
