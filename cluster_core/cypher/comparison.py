@@ -45,6 +45,8 @@ __all__ = [
 _NUMBERS: Final = frozenset((int, float))
 _INSTANTS: Final = frozenset((Date, LocalTime, Time, LocalDateTime, DateTime))
 _ORDERED: Final = frozenset((int, float, str, bool, bytes))
+_STRUCTURAL: Final = frozenset((Node, Relationship, Path))
+"""As in Neo4j, they compare by id, so that ``a < b`` keeps one of two mirrored matches."""
 
 
 # Equality
@@ -116,6 +118,8 @@ def _comparison(holds: Callable[[Any, Any], bool]) -> Callable[[Datum, Datum], b
             return holds(left, right)
         if kind in _INSTANTS:
             return holds(left.order(), right.order())
+        if kind in _STRUCTURAL:
+            return holds(sort_key(left), sort_key(right))
         if kind is not list and kind is not dict:
             return None
         first, second = _difference(left, right) or (0, 0)

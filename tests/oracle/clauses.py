@@ -90,6 +90,8 @@ _TEMPLATES: Final = """
     …¦(a)<-->()¦(a)-[«:R|:S¦:R:S¦:R&S¦:!R¦:%¦:!%¦:!R*¦*0¦*2..1¦*..0¦*-1¦* {k: 1}¦r* WHERE true»]->()
     …¦(a:«%¦!%¦A&!A¦(A|B)&!B¦A|:B»)¦(a)(b)¦((a)-->(b) WHERE b.k = 2)¦((a)-->())«+¦*¦{0}¦{2,1}¦{,1}»
     …¦((a))+¦(((a)-->())+)+¦(a)-->+()-[*]->()¦(a {k: a.k})¦(a)-->(b {k: a.k + 1})» RETURN a
+    MATCH p = (a)-[r]->() MATCH q = (b)-[s]->() WHERE «a < b¦a >= b¦r > s¦p < q¦a < s»
+    … RETURN count(*)
     MATCH (:A)-[r*2]->() «WITH r¦WITH reverse(r) AS r¦» MATCH (a)-[r*]-«>¦»(b) RETURN a, b
     MATCH (a:A) MATCH (b:«A¦U») «OPTIONAL ¦»MATCH p = «shortestPath¦allShortestPaths»((a)
     …-[«*¦*0..¦*2..¦*..1¦¦* {k: 1}¦r:R|S*..5»]-(b)) RETURN p

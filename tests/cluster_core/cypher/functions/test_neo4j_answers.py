@@ -128,3 +128,11 @@ async def test_equal_floats_stay_exact_across_shards(name, expected):
         piece.add_all([19.99] * count)
         whole.add(piece.result())
     assert whole.result() == expected
+
+
+@pytest.mark.parametrize("pattern", ["(§:Pair)", "(:Pair)-[§]->()", "§ = (:Pair)-->()"])
+async def test_elements_and_paths_have_a_total_order(node, pattern):
+    await rows_of(node, "UNWIND range(1, 12) AS i MERGE (:Pair {i: i})-[:TO]->()")
+    pairs = " ".join(f"MATCH {pattern.replace('§', name)}" for name in "ab")
+    for condition, count in ("a < b", 66), ("a >= b", 78), ("a < b AND b < a", 0):
+        assert await value_of(node, f"{pairs} WHERE {condition} RETURN count(*)") == count
