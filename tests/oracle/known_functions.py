@@ -175,6 +175,11 @@ def _backward_range(row: _Row) -> bool:
     return (last - first) * step < 0 and row.neo4j == [first]
 
 
+def _untrimmed_character(row: _Row) -> bool:
+    characters = [[text] for text in row.given(str) if len(text) == 1]
+    return row.calls("rtrim|TRAILING") and row.kotoba == [""] and row.neo4j in characters
+
+
 def _empty_delimiter(row: _Row) -> bool:
     is_mixed = row.calls("split") and len(row.arguments) > 2 and "" in row.arguments[1:]
     return is_mixed and [*filter(None, row.neo4j)] == [*filter(None, row.kotoba)]
@@ -251,6 +256,7 @@ KNOWN: Final = (
             ("Characters", "rows order", _surrogates),
             ("Time zones", "rows", _clock_change),
             ("Time zones", "rows", _prefixed_offset),
+            ("Faults of Neo4j", "rows", _untrimmed_character),
             ("Unusual arguments", "rows", _padded_text),
             ("Unusual arguments", "rows refused", _java_notation),
             ("Unusual arguments", "rows", _backward_range),

@@ -109,6 +109,12 @@ def _loses_import(difference: Difference) -> bool:
     return bool(lost and re.search(rf"CALL \({lost[1]}\) .* WITH \*", difference.statement.text))
 
 
+def _uses_merged_variable(difference: Difference) -> bool:
+    name = re.match(r"Variable `(\w+)` not defined", difference.kotoba.message)
+    own_pattern = r"MERGE (?:(?! [A-Z]{3,} ).)*[(\[]%s:(?:(?! [A-Z]{3,} ).)*\{"
+    return bool(name and re.search(own_pattern % name[1], difference.statement.text))
+
+
 def _orders_durations(difference: Difference) -> bool:
     operand = r"(duration\('\w+'\)|\w+\.k)"
     is_stored = "duration(" in "".join(difference.case.graph.data)
@@ -162,6 +168,7 @@ KNOWN: Final = (
     Known("`DELETE`", "refused", _when(kotoba="was deleted earlier in the statement")),
     Known("`DELETE`", "refused", lambda d: d.case.ending and "still has rel" in d.kotoba.message),
     Known("Constraints", "accepted", _when(text=r"SET (\S+) = \d+ - \1", neo4j="already exists")),
+    Known("Constraints", "accepted", _when(text="CREATE .* DELETE ", neo4j="already exists")),
     Known("Schema changes", "accepted", _when(codes="ForbiddenDueToTransactionType/")),
     Known("Indexes", "counters", _indexes_unique_properties),
     Known("Indexes", "rows", _lacks_point_options),
@@ -173,6 +180,7 @@ KNOWN: Final = (
             _when(kotoba="is used twice, but a relationship matches only once"),
             _when(text=r"AS (``|\w+\$)", codes="/SyntaxError"),
             _when(text="MERGE", kotoba="needs exactly one type, not 0"),
+            _uses_merged_variable,
             _when(text="IF NOT EXISTS", kotoba=_BAD_INDEX),
         )
     ),
@@ -181,6 +189,7 @@ KNOWN: Final = (
         for rule in (
             _when(codes="SyntaxError/TypeError", neo4j="^Type mismatch"),
             _when(codes="SyntaxError/ArgumentError", neo4j="^Type mismatch", kotoba="^this SET"),
+            _when(codes="TypeError/SyntaxError", kotoba=r"isEmpty\(\) .* not a (node|relat)"),
             _when(codes="SyntaxError/ArgumentError", neo4j="Invalid option provided"),
             _when(codes=r"\w+AlreadyExists/(ArgumentError|Invalid)", kotoba=_BAD_INDEX),
             _when(codes="SyntaxError/ProcedureNotFound", neo4j="standalone call"),
