@@ -39,11 +39,11 @@ from cluster_core.cypher.fragments import (
 )
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
+from cluster_core.cypher.logical.fragments import Split, split_of
+from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, UNSTABLE_PAGE, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.parser import parse
-from cluster_core.cypher.planner.fragments import Split, split_of
-from cluster_core.cypher.planner.paging import stabilize_pages
 from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
@@ -176,7 +176,7 @@ async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
 
 
 class _QueryProgram:
-    """A prepared query: its bound tree and its latest plan."""
+    """A prepared query: its logical plan and its latest physical plans."""
 
     def __init__(self, text: str, query: Query, mode: str, limits: LimitConfig) -> None:
         self.text = text
@@ -185,7 +185,8 @@ class _QueryProgram:
         self._query, self._info = bind_statement(query)
         self.columns = tuple(self._query.columns)
         self.review = review(query, self._info, text)
-        stabilize_pages(self._query, self._info)
+        starts_with_only_write = self._query.writes and self._starts_with_only_write()
+        rewrite(self._query, self._info)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}
         """The latest plans: for the cache, for the store by level of statistics, and by anchor."""
@@ -195,13 +196,12 @@ class _QueryProgram:
         batching = sum(it.in_transactions for it in self._info.procedures)
         self.requirements = Requirements.of(_privileges(self._info, mode))
         self.is_autonomous = self.in_transactions and batching == self._info.writes_in_transactions
-        self.may_batch = self.in_transactions or (
-            self.access == "write" and self._starts_with_only_write()
-        )
+        self.may_batch = self.in_transactions or (self.access == "write" and starts_with_only_write)
 
     def _starts_with_only_write(self) -> bool:
         """Test for a leading procedure that may batch. No row then has an outdated element."""
-        (first, *_), *others = self._query.branches
+        branch, *others = self._query.branches
+        first = branch[0] if branch else None
         is_leading = isinstance(first, CallProcedure) and first.procedure.may_batch
         return is_leading and not others and self._info.writes == 1
 

@@ -1,6 +1,6 @@
 """Fragment protocol: the request for a piece of a distributed statement, and its answer.
 
-A *fragment* is the start of a statement (``planner/fragments.py``). A *piece* is the share of its
+A *fragment* is the start of a statement (``logical/fragments.py``). A *piece* is the share of its
 rows whose *anchor*, the element that its first scan finds, lies in some partitions. A request has
 the statement's text, not a plan, and the server that answers keeps no state. A piece may therefore
 be asked for again anywhere, and counts when its whole answer has arrived.

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from cluster_core.cypher.parser.clauses import Change, SortKey
-from cluster_core.cypher.parser.expressions import Call, Direction, Expression, Selector
+from cluster_core.cypher.parser.expressions import Call, Direction, Expression, Selector, Slot
 from cluster_core.cypher.procedures import Procedure
 from cluster_core.files.files import CsvFormat
 
@@ -182,17 +182,40 @@ class Projection(Clause):
     order: list[SortKey] = field(default_factory=list)
     skip: Expression | None = None
     limit: Expression | None = None
-    where: Expression | None = None
     keeps_skipped: bool = False
     """It yields the rows that ``skip`` counts too, as it sees only a piece of the input."""
     ties: list[int] = field(default_factory=list)
-    """The slots that it sorts by after ``order``, for stable pages (``planner/paging.py``)."""
+    """The slots that it sorts by after ``order``, for stable pages (``logical/paging.py``)."""
     segment: int | None = None
     """The slot that may number segments of the input, which ascend by the first of ``ties``."""
     is_first_page: bool = False
     """No ``SKIP`` asks for the order of ``ties``, so it is worth only a little work."""
     row_number: int | None = None
     """The slot in which it numbers its rows."""
+
+    @property
+    def is_grouping(self) -> bool:
+        return self.distinct or bool(self.aggregates)
+
+    @property
+    def has_window(self) -> bool:
+        return self.skip is not None or self.limit is not None
+
+    @property
+    def computed(self) -> list[Assignment]:
+        """The ``values`` that it does not merely pass on."""
+        return [
+            (slot, value)
+            for slot, value in self.values
+            if not (isinstance(value, Slot) and value.index == slot)
+        ]
+
+
+@dataclass(slots=True)
+class Filter(Clause):
+    """The ``WHERE`` of a ``WITH``, as a conjunction."""
+
+    conditions: list[Expression]
 
 
 @dataclass(slots=True)

@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.expressions import bind, bind_condition, is_aggregate, slots_of
+from cluster_core.cypher.binder.expressions import (
+    bind,
+    bind_condition,
+    conjuncts,
+    is_aggregate,
+    slots_of,
+)
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.binder.type_inference import kind, require
 from cluster_core.cypher.errors import CypherError, syntax_error
@@ -31,8 +37,8 @@ MENTIONS_MAX: Final = 50_000
 _WITH_PATTERNS: Final = (Subquery, PatternComprehension, PatternPredicate, ShortestPath)
 
 
-def bind_projection(clause: Projection, scope: Scope) -> tuple[bound_tree.Projection, Scope]:
-    """Return the bound projection and the next scope, whose variables are the columns in order."""
+def bind_projection(clause: Projection, scope: Scope) -> tuple[list[bound_tree.Clause], Scope]:
+    """Return the projection with its filter, and the next scope, which has the columns in order."""
     binder = _ProjectionBinder(clause, scope)
     return binder.bind(), Scope(scope.info, binder.columns, scope.outer)
 
@@ -63,7 +69,7 @@ class _ProjectionBinder:
         self.computed: dict[str, int] = {}
         """The slots of keys and aggregates, by the ``repr`` of their expressions."""
 
-    def bind(self) -> bound_tree.Projection:
+    def bind(self) -> list[bound_tree.Clause]:
         clause, result = self.clause, self.bound
         slots = {
             item.name: self._key(item) for item in self.items if not is_aggregate(item.expression)
@@ -77,13 +83,14 @@ class _ProjectionBinder:
         self.info.has_choices |= bool(clause.order and clause.limit)
         result.skip = bind_row_count(clause.skip, both, "SKIP")
         result.limit = bind_row_count(clause.limit, both, "LIMIT")
+        bound: list[bound_tree.Clause] = [result]
         if clause.where is not None:
-            result.where = self._condition(clause.where, both)
+            bound.append(bound_tree.Filter(conjuncts(self._condition(clause.where, both))))
         for item in self.items:
             if not item.named and not clause.final:
                 message = "an expression in WITH needs a name: add AS …"
                 raise syntax_error("NoExpressionAlias", message, item.start)
-        return result
+        return bound
 
     def _visible_columns(self) -> dict[str, int]:
         """The column of ``RETURN n {.a}`` hides ``n`` only if it has all that is sorted by."""

@@ -93,11 +93,10 @@ class _Branch:
         for clause in clauses:
             if _ends(clause) and clause is not clauses[-1]:
                 raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
-            if place == "statement" and not self.info.writes:
-                self.info.prefix_clauses = len(self.clauses)
-                self.info.prefix_uses = len(self.info.uses)
             if isinstance(clause, tree.Command):
                 self._command(clause, clauses)
+            elif isinstance(clause, tree.Projection):
+                self._projection(clause)
             elif not isinstance(clause, tree.Finish):
                 self.clauses.append(self._clause(clause))
         self._conclude(clauses)
@@ -140,8 +139,6 @@ class _Branch:
                 return bound_tree.Unwind(source, slot)
             case tree.LoadCsv():
                 return _load_csv(clause, scope)
-            case tree.Projection():
-                return self._projection(clause)
             case tree.CallSubquery():
                 return self._subquery(clause)
             case tree.CallProcedure():
@@ -149,9 +146,11 @@ class _Branch:
         self.info.has_updates = True
         return _writing(clause, scope)
 
-    def _projection(self, clause: tree.Projection) -> bound_tree.Clause:
-        projection, self.scope = bind_projection(clause, self.scope)
-        if projection.aggregates or projection.distinct:  # a row no longer stems from one line
+    def _projection(self, clause: tree.Projection) -> None:
+        bound, self.scope = bind_projection(clause, self.scope)
+        self.clauses += bound
+        assert isinstance(bound[0], bound_tree.Projection)
+        if bound[0].is_grouping:  # a row no longer stems from one line
             self.info.csv_slots = self._outer_csv_slots
         if clause.final:
             self.columns = self.scope.own
@@ -159,7 +158,6 @@ class _Branch:
                 if self.place == "call" and not item.named:
                     message = "a column of a subquery needs a name: add AS …"
                     raise syntax_error("NoExpressionAlias", message, item.start)
-        return projection
 
     def _subquery(self, call: tree.CallSubquery) -> bound_tree.Clause:
         scope, info = self.scope, self.info
@@ -234,7 +232,7 @@ def _command(command: tree.Command, scope: Scope) -> tuple[list[bound_tree.Claus
         items = [*(tree.Item(Variable(name), name, True) for name in names), *items]
     chosen = replace(command.projection, everything=False, items=kept + items)
     projection, following = bind_projection(chosen, inner)
-    return [bound, projection], following
+    return [bound, *projection], following
 
 
 def _batching_options(batching: tree.Batching, scope: Scope) -> bound_tree.Batching:
@@ -267,7 +265,7 @@ class _LaterClauses:
             return
         uses, is_aggregated = Counter(self._info.uses[self._first_use :]), False
         for clause in clauses[self._first :]:
-            if isinstance(clause, bound_tree.Unwind):
+            if isinstance(clause, bound_tree.Unwind | bound_tree.Filter):
                 continue
             if not isinstance(clause, bound_tree.Projection):
                 return

@@ -28,7 +28,7 @@ class StatementInfo:
     """The variable name of each slot; empty for an anonymous one."""
     kinds: list[Kind] = field(default_factory=list)
     uses: list[int] = field(default_factory=list)
-    """The slot of every variable reference, in order of binding."""
+    """The slot of every variable reference, in order of binding; later, of the logical plan."""
     parameters: dict[str, int] = field(default_factory=dict)
     """The offset in the text of each parameter."""
     labels: set[str] = field(default_factory=set)
@@ -49,7 +49,7 @@ class StatementInfo:
     """True if not only procedures write."""
     prefix_clauses: int = 0
     prefix_uses: int = 0
-    """The numbers of clauses and of ``uses`` before the first clause that writes."""
+    """The numbers of logical operators and of ``uses`` before the first operator that writes."""
     writes_in_transactions: int = 0
     has_element_parameters: bool = False
     """Parameters may contain nodes and relationships, as those from a procedure do."""
@@ -58,7 +58,7 @@ class StatementInfo:
     queries: list[Query] = field(default_factory=list)
     """The statement and its subqueries, each after those that it contains."""
     segment_slots: dict[int, int] = field(default_factory=dict)
-    """For the leader of each page (``planner/paging.py``), the slot that numbers its segments."""
+    """For the leader of each page (``logical/paging.py``), the slot that numbers its segments."""
     trail_slots: set[int] = field(default_factory=set)
     """The paths and lists that the patterns before a page bind."""
     depth: int = 0

@@ -10,9 +10,9 @@ from typing import Final
 from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
+from cluster_core.cypher.logical.demand import measured_slot
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
-from cluster_core.cypher.planner.demand import measured_slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime.expressions import evaluators, kernels, loops, vectorized

@@ -12,13 +12,13 @@ from typing import Any, Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Graph, Link, NamedPath
 from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
+from cluster_core.cypher.logical.analysis import is_volatile
+from cluster_core.cypher.logical.paging import is_one_element
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition, Pattern
-from cluster_core.cypher.planner.demand import is_volatile
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, Move, best_order
-from cluster_core.cypher.planner.paging import is_one_element
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import plan_step, split_body
 from cluster_core.cypher.planner.selectors import plan_selection

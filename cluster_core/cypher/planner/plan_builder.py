@@ -9,16 +9,16 @@ from functools import partial
 from typing import Any, Final, cast
 
 from cluster_core.cypher.binder.bound_tree import Link, Nested
+from cluster_core.cypher.logical.demand import Demand
+from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.planner.cardinality import Estimates
-from cluster_core.cypher.planner.dependencies import Dependencies
-from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.cypher.values import Kind
-from cluster_core.scan.plan import OrderBy
 
 __all__ = ["Demand", "PlanBuilder", "Statement"]
 
@@ -87,39 +87,6 @@ class Statement:
     def slot(self) -> int:
         self.width += 1
         return self.width - 1
-
-
-@dataclass(frozen=True, slots=True)
-class Demand:
-    """Describes how a pattern's rows are consumed, so that the planner can omit work."""
-
-    slots: frozenset[int] | None = None
-    """The slots that are read; None means all that are referenced anywhere."""
-    distinct: bool = False
-    """Duplicate rows do not affect the result."""
-    counted: bool = False
-    """The rows are only counted, grouped by ``slots``, so one row may stand for many."""
-    counted_node: int | None = None
-    """Only the number of distinct nodes in this slot is needed, grouped by ``slots``."""
-    first: int | None = None
-    """The approximate number of rows needed."""
-    order: tuple[int, OrderBy] | None = None
-    """The rows are sorted by a property of this slot before the ``first`` are taken."""
-    minimized: frozenset[int] = frozenset()
-    """With ``distinct``: slots of which only the least value matters, unless also in ``slots``."""
-    measured: frozenset[int] = frozenset()
-    """Likewise, the paths and lists of which only the least length matters."""
-    is_page: bool = False
-    """The rows go straight to a ``SKIP`` or ``LIMIT`` that wants them in a stable order."""
-    is_first_page: bool = False
-    reads_all: bool = False
-    """A page stops after the ``first`` rows only if it must give up its order."""
-
-    def of_set(self) -> Demand:
-        """Return the part that also holds through other operators: duplicates do not matter."""
-        if not self.distinct:
-            return Demand()
-        return Demand(self.slots, True, minimized=self.minimized, measured=self.measured)
 
 
 @dataclass(slots=True)

@@ -11,10 +11,10 @@ from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.functions.aggregates import PHASE_AGGREGATES
+from cluster_core.cypher.logical.analysis import is_volatile
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY, LIST_ITEMS
-from cluster_core.cypher.planner.demand import is_volatile
-from cluster_core.cypher.planner.expressions import evaluator_of
+from cluster_core.cypher.planner.expressions import conjunction, evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
@@ -106,7 +106,6 @@ def plan_projection(projection: Projection, builder: PlanBuilder, supply: Supply
                 "Distinct", ", ".join(map(formatter.name, slots)), partial(rows.Distinct, slots)
             )
     _window(projection, builder, supply)
-    plan_filter(projection.where, builder)
     if (number := projection.row_number) is not None:
         _number_rows(number, builder)
 
@@ -120,11 +119,10 @@ def _number_rows(slot: int, builder: PlanBuilder) -> None:
     builder.add("RowNumbers", statement.formatter.name(slot), stage)
 
 
-def plan_filter(condition: Expression | None, builder: PlanBuilder) -> None:
-    if condition is not None:
-        stage = partial(rows.Filter, evaluator_of(condition, builder))
-        builder.rows *= DEFAULT_SELECTIVITY
-        builder.add("Filter", builder.statement.formatter.of(condition), stage)
+def plan_filter(conditions: list[Expression], builder: PlanBuilder) -> None:
+    stage = partial(rows.Filter, conjunction(conditions, builder))
+    builder.rows *= DEFAULT_SELECTIVITY
+    builder.add("Filter", builder.statement.formatter.all_of(conditions, " AND "), stage)
 
 
 def _project(values: list[Assignment], builder: PlanBuilder) -> None:

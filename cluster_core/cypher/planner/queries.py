@@ -1,4 +1,4 @@
-"""Query planning: turns a bound query into a pipeline of operators, clause by clause."""
+"""Physical planning: turns a logical plan into a pipeline of the runtime's operators."""
 
 from __future__ import annotations
 
@@ -11,15 +11,24 @@ from typing import Any, Final
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.logical.analysis import slots_read
+from cluster_core.cypher.logical.demand import demand_at_end, demands_on
+from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.explain_text import ExplainFormatter
+from cluster_core.cypher.logical.fragments import Split
+from cluster_core.cypher.logical.operators import SemiJoin
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
-from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf, MapOf, Slot
+from cluster_core.cypher.parser.expressions import (
+    Call,
+    Constant,
+    Expression,
+    ListOf,
+    MapOf,
+    Slot,
+    Unary,
+)
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
-from cluster_core.cypher.planner.demand import demand_at_end, demands_on
-from cluster_core.cypher.planner.dependencies import Dependencies
-from cluster_core.cypher.planner.explain_text import ExplainFormatter
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
-from cluster_core.cypher.planner.fragments import Split
-from cluster_core.cypher.planner.match_fusion import joined
 from cluster_core.cypher.planner.patterns import Supply, plan_graph
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
 from cluster_core.cypher.planner.prefetch import prefetch_plan
@@ -88,7 +97,7 @@ def plan_statement(
     statement = builder.statement
     streams_file = info.reads_files and info.writes_in_transactions > 0  # too much to hold back
     if query.writes and len(query.branches) == 1 and info.prefix_clauses and not streams_file:
-        prefix = _fused(query.branches[0][: info.prefix_clauses], statement)
+        prefix = query.branches[0][: info.prefix_clauses]
         cost = _around_first_write(query, info, prefix, builder, graph_stats)
     else:
         _query(query, builder, demand_at_end(query))
@@ -167,7 +176,7 @@ def _around_first_write(
 ) -> float:
     """Plan the reading prefix, and the rest for the store. Return what the cache would save."""
     statement, (clauses,) = builder.statement, query.branches
-    rest = _fused(clauses[info.prefix_clauses :], statement)
+    rest = clauses[info.prefix_clauses :]
     demands = demands_on(prefix + rest, demand_at_end(query), statement.dependencies)
     _in_turn(prefix, demands[: len(prefix)], builder)
     saving = statement.scan_cost - _MATERIALIZE_COST * builder.rows if statement.cost else -math.inf
@@ -178,11 +187,6 @@ def _around_first_write(
         statement.estimates = Estimates(graph_stats and graph_stats._replace(cached=None))
     _in_turn(rest, demands[len(prefix) :], builder)
     return saving
-
-
-def _fused(clauses: list[bound_tree.Clause], statement: Statement) -> list[bound_tree.Clause]:
-    """A fused guard would not fail for the rows that a later ``MATCH`` rejects."""
-    return clauses if statement.has_guards else joined(clauses)
 
 
 def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Supply:
@@ -204,7 +208,6 @@ def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Sup
 
 
 def _clauses(clauses: list[bound_tree.Clause], builder: PlanBuilder, last: Demand) -> Supply:
-    clauses = _fused(clauses, builder.statement)
     return _in_turn(clauses, demands_on(clauses, last, builder.statement.dependencies), builder)
 
 
@@ -234,6 +237,10 @@ def _in_turn(
 def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
     formatter = builder.statement.formatter
     match clause:
+        case bound_tree.Filter():
+            plan_filter(clause.conditions, builder)
+        case SemiJoin():
+            _semi_join(clause, builder)
         case bound_tree.Unwind():
             _unwind(clause.source, clause.slot, builder)
         case bound_tree.LoadCsv():
@@ -258,6 +265,11 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
             _foreach(clause, builder)
         case bound_tree.CallProcedure():
             _procedure(clause, builder)
+
+
+def _semi_join(join: SemiJoin, builder: PlanBuilder) -> None:
+    exists = bound_tree.Nested("EXISTS", join.query, list(map(Slot, sorted(slots_read(join)))))
+    plan_filter([Unary("NOT", exists) if join.anti else exists], builder)
 
 
 def _unwind(source: Expression, slot: int, builder: PlanBuilder) -> None:
@@ -429,7 +441,8 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     operator = CallInTransactions if procedure.in_transactions else ProcedureCall
     stage: partial[Any] = partial(operator, procedure, arguments, call.yields)
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
-    plan_filter(call.where, inner)
+    if call.where is not None:
+        plan_filter([call.where], inner)
     if is_eager:
         application = calls.Application(inner.subplan(), True, call.optional)
         builder.add("Apply", "", partial(calls.ApplyWrites, application))

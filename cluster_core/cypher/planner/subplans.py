@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Query
-from cluster_core.cypher.planner.demand import is_repeatable
+from cluster_core.cypher.logical.analysis import is_repeatable
 from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails

@@ -1,4 +1,4 @@
-"""Paging operators: an incremental sort by the ties that ``planner/paging.py`` has chosen.
+"""Paging operators: an incremental sort by the ties that ``logical/paging.py`` has chosen.
 
 :class:`Segments` cuts rows that arrive in the order of the first tie into numbered *segments*. The
 executor takes each through the pipeline before the next, so :class:`Page` holds one at a time. It

@@ -16,8 +16,8 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.reads import snapshot_reader
 from cluster_core.coordinator.statements.writes import write_overlay
+from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.planner import queries
-from cluster_core.cypher.planner.dependencies import Dependencies
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.operators import expand
 from cluster_core.scan import pairs

@@ -19,6 +19,7 @@ from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.logical.analysis import expressions_of, operators_of
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Expression, Slot
@@ -84,7 +85,7 @@ class Dependencies:
         self._is_data: dict[int, bool] = {}
         """True for a slot that cannot contain an element, such as an item of a parameter."""
         if query.writes:
-            self._trace(_clauses_of(query))
+            self._trace(operators_of(query))
 
     def commute(self, clauses: Sequence[Clause]) -> bool:
         """Return True if each clause may run for all rows before the next one starts."""
@@ -93,11 +94,11 @@ class Dependencies:
     def is_batchable(self, query: bound_tree.Query) -> bool:
         """Like :meth:`commute`, for a subquery."""
         deduplicates = len(query.branches) > 1 and query.distinct and query.columns
-        return not deduplicates and (self.commute(_clauses_of(query)) or self._only_deletes(query))
+        return not deduplicates and (self.commute(operators_of(query)) or self._only_deletes(query))
 
     def _only_deletes(self, query: bound_tree.Query) -> bool:
         """Recognize ``MATCH (n {…}) DELETE n``, where deleting a node again changes nothing."""
-        match [it for it in _clauses_of(query) if self._of_clause(it) != Footprint()]:
+        match [it for it in operators_of(query) if self._of_clause(it) != Footprint()]:
             case [bound_tree.Match(graph), bound_tree.Delete([Slot(slot)])] if not query.columns:
                 others = set().union(*map(slots_of, graph.conditions)) - {slot}
                 is_alone = graph.nodes == [slot] and not graph.links
@@ -155,7 +156,7 @@ class Dependencies:
                     for slot, value in (*clause.values, *clause.aggregates, *clause.results):
                         self._assign(slot, value)
                 case bound_tree.CallSubquery():
-                    self._trace(_clauses_of(clause.query))
+                    self._trace(operators_of(clause.query))
 
     def _assign(self, slot: int, value: Expression) -> None:
         """A column of a ``UNION`` is assigned in each branch."""
@@ -180,16 +181,18 @@ class Dependencies:
         match clause:
             case bound_tree.Match():
                 return self._of_graph(clause.graph)
-            case bound_tree.Unwind():
-                return self._of_values([clause.source])
-            case bound_tree.Projection(
-                aggregates=[], distinct=False, order=[], skip=None, limit=None
+            case (
+                bound_tree.Unwind()
+                | bound_tree.Filter()
+                | bound_tree.Projection(
+                    aggregates=[], distinct=False, order=[], skip=None, limit=None
+                )
             ):
-                return self._of_values([*(value for _, value in clause.values), clause.where])
+                return self._of_values(expressions_of(clause))
             case bound_tree.Foreach():
                 return self._of_values([clause.source]).add(self._of_clauses(clause.clauses))
             case bound_tree.CallSubquery(query) if query.writes:
-                return self._of_clauses(_clauses_of(query))
+                return self._of_clauses(operators_of(query))
         return self._of_write(clause)
 
     def _of_write(self, clause: Clause) -> Footprint:
@@ -278,10 +281,6 @@ def _commute(footprints: Iterable[Footprint]) -> bool:
             return False
         earlier.add(one)
     return True
-
-
-def _clauses_of(query: bound_tree.Query) -> list[Clause]:
-    return [clause for branch in query.branches for clause in branch]
 
 
 def _name_in(key: Expression) -> str | None:

@@ -23,10 +23,9 @@ rewrite, except in its subqueries.
 from __future__ import annotations
 
 from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.bound_tree import Clause, Graph, Match, Projection, Query
+from cluster_core.cypher.binder.bound_tree import Clause, Filter, Graph, Match, Projection, Query
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.values import Kind
 
 __all__ = ["is_one_element", "stabilize_pages"]
@@ -34,8 +33,7 @@ __all__ = ["is_one_element", "stabilize_pages"]
 
 def stabilize_pages(query: Query, info: StatementInfo) -> None:
     """Rewrite a statement and its subqueries in place."""
-    first, used = query.branches[0], set(info.uses)
-    count, done = len(first), set[int]()
+    used, done = set(info.uses), set[int]()
     for each in reversed(info.queries):  # outer ones first
         for clauses in each.branches if id(each) not in done else ():
             end = _end_of_paging(clauses)
@@ -44,7 +42,6 @@ def stabilize_pages(query: Query, info: StatementInfo) -> None:
             if end:
                 rewriter = _Rewriter(info, used, done, is_first_page=is_first_page)
                 clauses[:end] = rewriter.rewritten(clauses[:end])
-    info.prefix_clauses += len(first) - count
 
 
 def is_one_element(graph: Graph) -> bool:
@@ -66,7 +63,7 @@ def _end_of_paging(clauses: list[Clause]) -> int:
         match clause:
             case Projection():
                 end = end if clause.skip is None else index + 1
-            case Match() | bound_tree.Unwind() | bound_tree.LoadCsv():
+            case Match() | Filter() | bound_tree.Unwind() | bound_tree.LoadCsv():
                 pass
             case bound_tree.CallSubquery(query, batching=None) if not query.writes:
                 pass
@@ -139,7 +136,7 @@ class _Rewriter:
                 self._match(clause)
             elif isinstance(clause, Projection):
                 self._projection(clause, is_unwound=bool(unwinds) and index < unwinds[-1])
-            else:
+            elif not isinstance(clause, Filter):
                 if isinstance(clause, bound_tree.CallSubquery) and not self._is_first_page:
                     self._subquery(clause.query)
                 self._is_sequence = self._has_order = True
@@ -169,14 +166,11 @@ class _Rewriter:
         self._is_sequence = False
 
     def _projection(self, projection: Projection, *, is_unwound: bool) -> None:
-        is_grouping = projection.distinct or bool(projection.aggregates)
-        if is_grouping:
+        if projection.is_grouping:
             self._group(projection, is_unwound=is_unwound)
         if not _is_ordering(projection):
-            if not is_grouping:  # a fragment that ends here must send the ties
-                absent = set(self._ties).difference(dict(projection.values))
-                projection.values += [(slot, Slot(slot)) for slot in sorted(absent)]
-        elif is_grouping or projection.order or self._info.has_guards:
+            return
+        if projection.is_grouping or projection.order or self._info.has_guards:
             self._sort(projection)
         elif self._ties:
             self._insert_sort(Projection(skip=projection.skip, limit=projection.limit))

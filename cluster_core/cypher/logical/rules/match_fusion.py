@@ -4,26 +4,29 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.binder.bound_tree import Clause, Graph, Match
-from cluster_core.cypher.binder.expressions import is_random, slots_of
+from cluster_core.cypher.binder.bound_tree import Graph, Match
+from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.logical.analysis import is_barrier
+from cluster_core.cypher.logical.context import Context
+from cluster_core.cypher.logical.operators import Operator
 
-__all__ = ["joined"]
+__all__ = ["fuse_matches"]
 
 _NODES_MAX: Final = 6
 _CONDITIONS_MAX: Final = 30
 """These bounds keep the planning time linear in the number of clauses."""
 
 
-def joined(clauses: list[Clause]) -> list[Clause]:
-    result: list[Clause] = []
-    for clause in clauses:
-        match result[-1:], clause:
+def fuse_matches(operators: list[Operator], context: Context) -> list[Operator]:
+    result: list[Operator] = []
+    for operator in operators:
+        match result[-1:], operator:
             case [Match(first, optional=False)], Match(second, optional=False) if _fit(
                 first, second
             ):
                 result[-1] = Match(_union(first, second))
             case _:
-                result.append(clause)
+                result.append(operator)
     return result
 
 
@@ -36,7 +39,7 @@ def _fit(first: Graph, second: Graph) -> bool:
         and not any(link.shortest or link.slot in first.declares for link in second.links)
         and not any(link.shortest for link in first.links)
         and len(first.conditions) + len(first.paths) < _CONDITIONS_MAX
-        and not any(map(is_random, second.conditions + first.conditions))
+        and not (is_barrier(Match(first)) or is_barrier(Match(second)))
     )
 
 

@@ -1,4 +1,4 @@
-"""Distributed planning: splits a bound query into a fragment and the clauses that merge its rows.
+"""Distributed planning: splits a logical plan into a fragment and the clauses that merge its rows.
 
 Every server has the whole topology and can gather any property, so it can run any clauses that
 treat each row by itself. The fragment is the longest such prefix, and the partial form of the
@@ -14,7 +14,8 @@ Any other aggregate               The keys and arguments of each row   Applies t
 ``LIMIT``                         Its first ``SKIP`` + ``LIMIT`` rows  Sorts, skips and limits
 ================================  ===================================  ==========================
 
-The split depends only on the text, so every server arrives at the same one.
+The split depends only on the text, so every server of a release arrives at the same one. A server
+refuses the fragments of another release, whose rules may differ.
 
 A random function, a procedure, ``LOAD CSV`` or a write ends the fragment. A statement has none if:
 
@@ -27,6 +28,7 @@ A random function, a procedure, ``LOAD CSV`` or a write ends the fragment. A sta
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import (
@@ -38,14 +40,13 @@ from cluster_core.cypher.binder.bound_tree import (
     Projection,
     Query,
 )
-from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.functions.aggregates import PHASES
+from cluster_core.cypher.logical.analysis import is_pure, live_slots
+from cluster_core.cypher.logical.demand import demand_at_end, demands_on
+from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.parser.clauses import SortKey
 from cluster_core.cypher.parser.expressions import Constant, Expression, Parameter, Slot
-from cluster_core.cypher.planner.demand import demand_at_end, demands_on, is_repeatable
-from cluster_core.cypher.planner.dependencies import Dependencies
-from cluster_core.cypher.planner.match_fusion import joined
 
 __all__ = ["Split", "split_of"]
 
@@ -72,65 +73,49 @@ def split_of(query: Query, info: StatementInfo) -> Split | None:
     """Return None if the statement has no fragment."""
     if len(query.branches) > 1 or info.has_guards or info.has_element_parameters:
         return None
-    (written,) = query.branches
-    reading = info.prefix_clauses if query.writes else len(written)
-    clauses = joined(written[:reading])
+    (operators,) = query.branches
+    clauses = operators[: info.prefix_clauses]
     first = clauses[0] if clauses else None
     if not isinstance(first, Match) or first.optional or first.graph.selector is not None:
         return None
-    if not first.graph.declares.isdisjoint(info.segment_slots):
-        page = clauses[1]
-        if not isinstance(page, Projection) or page.limit is None:
-            return None
-        if not (page.is_first_page or page.distinct):
-            return None  # every piece would send all rows that the page skips
-        clauses = [first, replace(page, values=page.values or _passed(page.ties)), *clauses[2:]]
-    if (end := _end_of_fragment(clauses)) is None:
+    prefix = list(takewhile(_is_by_row, clauses))
+    if not prefix:
         return None
-    cut, prefix = clauses[end], clauses[:end]
-    if not isinstance(cut, Projection):
-        used = sorted(first.graph.declares.intersection(info.uses))
-        cut, prefix = Projection(_passed(used)), [first]
-    if not (cut.aggregates or cut.distinct) and any(map(_may_prune_paths, prefix)):
+    end = len(prefix)
+    cut = _divisible(clauses[end]) if end < len(clauses) else None
+    if not first.graph.declares.isdisjoint(info.segment_slots):
+        if end > 1 or cut is None or cut.limit is None or not (cut.is_first_page or cut.distinct):
+            return None  # every piece would send all rows that the page skips
+    elif cut is not None and cut.ties and not (cut.order or cut.is_grouping):
+        cut = None
+    cut, end = (Projection(), end) if cut is None else (cut, end + 1)
+    if not cut.is_grouping and any(map(_may_prune_paths, prefix)):
         last, dependencies = demand_at_end(query), Dependencies(query, info)
-        if demands_on(clauses + written[reading:], last, dependencies)[end].distinct:
+        if demands_on(operators, last, dependencies)[end - 1].distinct:
             return None  # the local plan visits each end once, where pieces would list all paths
-    splitter = _Splitter(len(info.names))
-    partial, merge = splitter.grouped(cut) if cut.aggregates else splitter.windowed(cut)
+    splitter, live = _Splitter(len(info.names)), live_slots(operators[end:], query.columns.values())
+    partial, merge = splitter.grouped(cut) if cut.aggregates else splitter.windowed(cut, live)
     outputs = dict.fromkeys(slot for slot, _ in (*partial[-1].values, *partial[-1].aggregates))
-    rest = [merge, *clauses[end + 1 :]]
+    rest = [merge, *clauses[end:]]
     fragment, candidates = [*prefix, *partial], _scannable(first.graph)
     return Split(fragment, candidates, list(outputs), rest, splitter.width, splitter.computed)
 
 
-def _end_of_fragment(clauses: list[Clause]) -> int | None:
-    """Return the index of the last projection that pieces can reach, or else of the ``MATCH``."""
-    end = None
-    for index, clause in enumerate(clauses):
-        if not is_repeatable(Query([[clause]], False, {}, False)):
-            break
-        if isinstance(clause, Projection) and _is_for_paging(clause):
-            break
-        if index == 0 or isinstance(clause, Projection):
-            end = index
-        if isinstance(clause, Projection) and _is_blocking(clause):
-            break
-    return end
+def _is_by_row(clause: Clause) -> bool:
+    is_blocking = isinstance(clause, Projection) and clause != Projection(clause.values)
+    return not is_blocking and is_pure(clause)
 
 
-def _is_for_paging(projection: Projection) -> bool:
-    """Such a projection passes on all slots, without listing them."""
-    return projection.row_number is not None or bool(projection.ties and not projection.values)
+def _divisible(clause: Clause) -> Projection | None:
+    """Return ``clause`` if it is a projection that has a partial form."""
+    if isinstance(clause, Projection) and clause.row_number is None and is_pure(clause):
+        return clause
+    return None
 
 
 def _scannable(graph: Graph) -> set[int]:
     single = (it for it in graph.links if it.length is None and not it.shortest)
     return {*graph.nodes, *(it.slot for it in single if len(it.types or ()) < 2)}
-
-
-def _is_blocking(projection: Projection) -> bool:
-    has_window = projection.skip is not None or projection.limit is not None
-    return has_window or projection.distinct or bool(projection.aggregates or projection.order)
 
 
 def _may_prune_paths(clause: Clause) -> bool:
@@ -183,18 +168,16 @@ class _Splitter:
         keys = _passed([slot for slot, _ in projection.values])
         return [partial], replace(projection, values=keys, aggregates=merged)
 
-    def windowed(self, projection: Projection) -> tuple[list[Projection], Projection]:
+    def windowed(
+        self, projection: Projection, live: set[int]
+    ) -> tuple[list[Projection], Projection]:
         """Send the sort keys too, so that the coordinator reads no property to sort."""
-        columns = [slot for slot, _ in projection.values]
+        columns = [slot for slot, _ in projection.values] if projection.distinct else sorted(live)
         partial, merge = replace(projection), replace(projection, values=_passed(columns))
         if projection.limit is None:
             partial.order, partial.ties, partial.skip = [], [], None
         partial.keeps_skipped = True
         merge.segment = None
-        if projection.where is not None and (projection.skip or projection.limit):
-            partial.where, columns = None, sorted({*columns, *slots_of(projection.where)})
-        else:
-            merge.where = None
         sent = Projection(_passed(list(dict.fromkeys(columns + projection.ties))))
         merge.order = [
             SortKey(self._sent(key.expression, sent.values), key.descending)

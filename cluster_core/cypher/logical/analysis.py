@@ -1,0 +1,234 @@
+"""Plan analysis: the slots that operators read and bind, and the operators that are barriers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.binder.bound_tree import Graph, Nested, NewRelationship
+from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
+from cluster_core.cypher.logical.operators import (
+    CallSubquery,
+    Filter,
+    Match,
+    Operator,
+    Projection,
+    Query,
+    SemiJoin,
+    Unwind,
+)
+from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
+from cluster_core.cypher.parser.expressions import Expression, Slot
+from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
+from cluster_core.cypher.procedures.signatures import ProceduralAggregate
+
+__all__ = [
+    "expressions_of",
+    "free_slots",
+    "gives_order",
+    "is_barrier",
+    "is_pure",
+    "is_repeatable",
+    "is_volatile",
+    "live_slots",
+    "nested_in",
+    "operators_of",
+    "references",
+    "slots_bound",
+    "slots_read",
+    "writes",
+]
+
+
+# Structure
+
+
+def operators_of(query: Query) -> list[Operator]:
+    return [operator for branch in query.branches for operator in branch]
+
+
+def expressions_of(operator: Operator) -> list[Expression]:
+    """Return what an operator itself evaluates, and the slots that it reads directly."""
+    found: Sequence[Expression | None]
+    match operator:
+        case Match(graph):
+            found = _in_graph(graph)
+        case Filter(conditions):
+            found = conditions
+        case Projection():
+            keys = operator.values if operator.is_grouping else operator.computed
+            found = [
+                *(value for _, value in (*keys, *operator.aggregates, *operator.results)),
+                *(key.expression for key in operator.order),
+                *map(Slot, operator.ties),
+                operator.skip,
+                operator.limit,
+            ]
+        case Unwind(source) | bound_tree.Foreach(source) | bound_tree.LoadCsv(source):
+            found = [source]
+        case bound_tree.CallProcedure():
+            found = [*operator.arguments, operator.where]
+        case CallSubquery(batching=bound_tree.Batching(rows, concurrency)):
+            found = [rows, concurrency]
+        case _:
+            found = list(_in_write(operator))
+    return [expression for expression in found if expression is not None]
+
+
+def _in_graph(graph: Graph) -> list[Expression]:
+    elements = (*graph.nodes, *(link.slot for link in graph.links))
+    joined = (Slot(slot) for slot in elements if slot not in graph.declares)
+    return [*joined, *graph.conditions, *graph.link_conditions]
+
+
+def _in_write(operator: Operator) -> Iterator[Expression | None]:
+    match operator:
+        case bound_tree.Create(elements):
+            for element in elements:
+                yield from (element.properties, *element.dynamic)
+                if isinstance(element, NewRelationship):
+                    yield from (Slot(element.source), Slot(element.target))
+        case bound_tree.Merge(graph, create, on_create, on_match):
+            yield from (*_in_graph(graph), *_in_write(create), *_in_changes(on_create + on_match))
+        case bound_tree.Update(changes):
+            yield from _in_changes(changes)
+        case bound_tree.Delete(targets):
+            yield from targets
+
+
+def _in_changes(changes: list[Change]) -> Iterator[Expression]:
+    for change in changes:
+        yield change.subject
+        yield from change.dynamic if isinstance(change, SetLabels) else [change.value]
+        if isinstance(change, SetProperty):
+            yield change.key
+
+
+def nested_in(expressions: Iterable[Expression]) -> list[Nested]:
+    """Return the outermost subquery expressions."""
+    return [part for whole in expressions for part in whole.walk() if isinstance(part, Nested)]
+
+
+def _children(operator: Operator) -> list[Operator]:
+    if isinstance(operator, CallSubquery | SemiJoin):
+        return operators_of(operator.query)
+    return operator.clauses if isinstance(operator, bound_tree.Foreach) else []
+
+
+# Slots
+
+
+def slots_bound(operator: Operator) -> set[int]:
+    """Return the slots that an operator assigns."""
+    slots: Iterable[int | None] = ()
+    match operator:
+        case Match(graph) | bound_tree.Merge(graph):
+            slots = graph.declares
+        case Projection():
+            results = (pair for pair in operator.results if pair[1] != Slot(pair[0]))
+            assigned = (*operator.computed, *operator.aggregates, *results)
+            slots = [*(slot for slot, _ in assigned), operator.row_number]
+        case Unwind() | bound_tree.Foreach():
+            slots = [operator.slot]
+        case CallSubquery(query, _, batching):
+            slots = [*query.columns.values(), batching.status if batching else None]
+        case bound_tree.CallProcedure():
+            slots = dict(operator.yields)
+        case bound_tree.LoadCsv():
+            slots = [operator.slot, operator.number_slot, operator.path_slot]
+        case bound_tree.Create(elements, paths):
+            slots = [element.slot for element in elements] + [path.slot for path in paths]
+    return {slot for slot in slots if slot is not None}
+
+
+def slots_read(operator: Operator) -> set[int]:
+    """Return the slots of its input that an operator reads, also within its subqueries."""
+    slots = free_slots(_children(operator)).union(*map(slots_of, expressions_of(operator)))
+    for link in operator.graph.links if isinstance(operator, Match) else ():
+        slots.difference_update(dict(link.each), link.groups)
+    return slots - slots_bound(operator)
+
+
+def free_slots(operators: Sequence[Operator]) -> set[int]:
+    """Return the slots that ``operators`` read but do not bind: a subquery's correlation."""
+    return set().union(*map(slots_read, operators)).difference(*map(slots_bound, operators))
+
+
+def live_slots(later: Sequence[Operator], outputs: Iterable[int]) -> set[int]:
+    """Return the slots that are live before ``later``, whose consumer reads ``outputs``."""
+    return free_slots(later) | set(outputs).difference(*map(slots_bound, later))
+
+
+def references(operators: Iterable[Operator]) -> Iterator[int]:
+    """Yield the slot of every reference, at any depth."""
+    for operator in operators:
+        for expression in expressions_of(operator):
+            for part in expression.walk():
+                if isinstance(part, Slot):
+                    yield part.index
+                elif isinstance(part, Nested):
+                    yield from part.query.columns.values()
+                    yield from references(operators_of(part.query))
+        yield from references(_children(operator))
+
+
+# Effects
+
+
+def writes(operator: Operator) -> bool:
+    if isinstance(operator, CallSubquery):
+        return operator.query.writes or operator.batching is not None
+    if isinstance(operator, bound_tree.CallProcedure):
+        return operator.procedure.writes
+    return not (_is_relational(operator) or isinstance(operator, bound_tree.LoadCsv))
+
+
+def _is_relational(operator: Operator) -> bool:
+    if isinstance(operator, CallSubquery):
+        return operator.batching is None
+    return isinstance(operator, Match | Filter | Projection | Unwind | SemiJoin)
+
+
+def gives_order(operator: Operator) -> bool:
+    """Return True if an operator puts its rows in an order that the client may rely on."""
+    if isinstance(operator, Projection):
+        return bool(operator.order or operator.ties)
+    is_sequence = isinstance(operator, Unwind | bound_tree.LoadCsv | bound_tree.CallProcedure)
+    return is_sequence or any(map(gives_order, _children(operator)))
+
+
+def is_volatile(expression: Expression) -> bool:
+    """Return True if two evaluations for one row may differ, also within its subqueries."""
+    queries = (nested.query for nested in nested_in([expression]))
+    return is_random(expression) or not all(map(is_repeatable, queries))
+
+
+def is_pure(operator: Operator) -> bool:
+    """Return True if an operator only reads the graph, and gives the same rows every time."""
+    return (
+        _is_relational(operator)
+        and not any(map(is_volatile, expressions_of(operator)))
+        and all(map(is_pure, _children(operator)))
+    )
+
+
+def is_repeatable(query: Query) -> bool:
+    return all(map(is_pure, operators_of(query)))
+
+
+def is_barrier(operator: Operator) -> bool:
+    """Return True if an operator must get exactly the rows that the text gives it.
+
+    It has a write, a procedure, a file, a random function or a guard. ``SKIP`` and ``LIMIT`` are
+    no barriers, as values may cross them: a rule that moves rows must test ``has_window`` too.
+    """
+    if not _is_relational(operator):
+        return True
+    calls = operator.aggregates if isinstance(operator, Projection) else ()
+    expressions = expressions_of(operator)
+    inner = (child for nested in nested_in(expressions) for child in operators_of(nested.query))
+    return (
+        any(isinstance(ALL_AGGREGATES.get(call.name), ProceduralAggregate) for _, call in calls)
+        or any(is_random(expression) or has_guard(expression) for expression in expressions)
+        or any(map(is_barrier, (*_children(operator), *inner)))
+    )

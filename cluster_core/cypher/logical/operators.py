@@ -1,0 +1,54 @@
+"""Logical operators. Each consumes the rows of the one before it in its branch.
+
+================  ============================================================================
+Operator          In relational terms
+================  ============================================================================
+``Match``         Join with a query graph; if ``optional``, a left outer join
+``Filter``        Selection
+``Projection``    Map or aggregate, then distinct, sort and limit; each part may be absent
+``Unwind``        Unnest
+``CallSubquery``  Apply (a lateral join), over the union of its branches
+``SemiJoin``      Semi-join or anti-join
+================  ============================================================================
+
+Writes, procedure calls and ``LOAD CSV`` are the bound tree's clauses, which no rule moves.
+
+Slots are assigned once, so there are no scopes: a slot stays readable until a projection groups
+its rows by other slots. Only such a projection needs to list the slots that it passes on.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from cluster_core.cypher.binder.bound_tree import (
+    CallSubquery,
+    Clause,
+    Filter,
+    Match,
+    Projection,
+    Query,
+    Unwind,
+)
+
+__all__ = [
+    "CallSubquery",
+    "Filter",
+    "Match",
+    "Operator",
+    "Projection",
+    "Query",
+    "SemiJoin",
+    "Unwind",
+]
+
+Operator: TypeAlias = Clause
+
+
+@dataclass(slots=True)
+class SemiJoin(Clause):
+    """Keeps the rows for which ``query`` has a row; with ``anti``, those for which it has none."""
+
+    query: Query
+    anti: bool = False

@@ -1,0 +1,68 @@
+"""Rule driver: turns a bound statement into its logical plan."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cluster_core.cypher.binder.bound_tree import Foreach
+from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.logical.analysis import (
+    expressions_of,
+    gives_order,
+    nested_in,
+    operators_of,
+    references,
+    writes,
+)
+from cluster_core.cypher.logical.context import Context, Rule
+from cluster_core.cypher.logical.demand import Demand, demand_at_end
+from cluster_core.cypher.logical.operators import CallSubquery, Operator, Query, SemiJoin
+from cluster_core.cypher.logical.paging import stabilize_pages
+from cluster_core.cypher.logical.rules import RULES
+
+__all__ = ["rewrite"]
+
+
+def rewrite(query: Query, info: StatementInfo) -> None:
+    """Rewrite a statement in place, and bring ``info`` up to date."""
+    stabilize_pages(query, info)
+    context = Context(info, query, demand_at_end(query), query.writes and len(query.branches) > 1)
+    for rule in RULES.values():
+        _apply(rule, context)
+    _count_uses(query, info)
+
+
+def _apply(rule: Rule, context: Context) -> None:
+    """Apply a rule to each branch of a query, and then to the subqueries in the result."""
+    info = context.info
+    for branch in context.query.branches:
+        branch[:] = rule(branch, context)
+        has_written, has_order = context.follows_write, context.follows_order
+        for operator in branch if len(info.queries) > 1 else ():
+            has_written |= writes(operator)
+            for query, demand in _subqueries(operator):
+                _apply(rule, Context(info, query, demand, has_written, has_order))
+            has_order |= gives_order(operator)
+
+
+def _subqueries(operator: Operator) -> Iterator[tuple[Query, Demand]]:
+    any_row = Demand(frozenset(), distinct=True)
+    for nested in nested_in(expressions_of(operator)):
+        yield nested.query, any_row if nested.kind == "EXISTS" else Demand()
+    match operator:
+        case SemiJoin(query):
+            yield query, any_row
+        case CallSubquery(query):
+            yield query, demand_at_end(query)
+        case Foreach():
+            for clause in operator.clauses:
+                yield from _subqueries(clause)
+
+
+def _count_uses(query: Query, info: StatementInfo) -> None:
+    operators = operators_of(query)
+    writing = (index for index, operator in enumerate(operators) if writes(operator))
+    info.prefix_clauses = end = next(writing, len(operators))
+    info.uses = list(references(operators[:end]))
+    info.prefix_uses = len(info.uses)
+    info.uses += (*references(operators[end:]), *query.columns.values())
