@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +18,7 @@ __all__ = [
     "peak_mib",
     "process_cpu_s",
     "resident_mib",
+    "threads_cpu_s",
     "written_bytes",
 ]
 
@@ -34,6 +36,17 @@ def process_cpu_s(pid: int) -> float:
     This reads the clock that ``clock_getcpuclockid`` returns, since ``stat`` counts in 10 ms.
     """
     return time.clock_gettime(~pid << 3 | 2)
+
+
+def threads_cpu_s(pid: int, name: str) -> float:
+    """Return the CPU time of the live threads of a process whose names contain ``name``."""
+    ticks = 0
+    for thread in (PROC / str(pid) / "task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            title, _, fields = (thread / "stat").read_text().rpartition(")")
+            if name in title:
+                ticks += sum(map(int, fields.split()[11:13]))
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def written_bytes(cluster: LocalCluster) -> list[int]:

@@ -23,13 +23,16 @@ from benchmarks.cypher.database import TIMEOUT_MS, Bolt, Database, Http, Refused
 from benchmarks.cypher.shop import Table, write_csv
 from benchmarks.neo4j_server import neo4j_server
 from benchmarks.systems import DYING_WITH_US
+from benchmarks.usage import process_cpu_s, threads_cpu_s
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 
 __all__ = ["ArcadeDB", "Neo4j", "installed_peers", "installed_servers", "warm_jvm"]
 
 _LADYBUG_TYPES: Final = {int: "INT64", float: "DOUBLE", str: "STRING"}
 _NEO4J_CONVERSIONS: Final = {int: "toInteger", float: "toFloat", str: "toString"}
-_JVM_WARM_UP_S: Final = 60.0
+_WARM_UP_ROUND_CPU_S: Final = 15.0
+_WARM_UP_ROUNDS_MAX: Final = 20
+_COMPILING_SHARE_MAX: Final = 0.2
 _PASSWORD: Final = "benchmark-on-loopback"
 _START_S: Final = 120.0
 
@@ -50,12 +53,19 @@ def installed_peers() -> dict[str, Callable[[Path], Database]]:
 
 
 def warm_jvm(database: Database, work: Callable[[], object]) -> None:
-    """Repeat ``work`` on a peer that runs on a JVM, so that its hot code is compiled."""
-    if isinstance(database, Neo4j | ArcadeDB):
-        say(f"warming up {type(database).__name__} for {_JVM_WARM_UP_S:.0f} s")
-        end = time.monotonic() + _JVM_WARM_UP_S
-        while time.monotonic() < end:
+    """Repeat ``work`` on a peer that runs on a JVM, until its JIT compilers have little to do."""
+    if not isinstance(database, Neo4j | ArcadeDB):
+        return
+    name, pid = type(database).__name__, database.pid
+    say(f"warming up {name}")
+    for _ in range(_WARM_UP_ROUNDS_MAX):
+        total_s, compiling_s = process_cpu_s(pid), threads_cpu_s(pid, "Compiler")
+        while (used_s := process_cpu_s(pid) - total_s) < _WARM_UP_ROUND_CPU_S:
             work()
+        share = (threads_cpu_s(pid, "Compiler") - compiling_s) / used_s
+        say(f"{name} spends {share:.0%} of its CPU time compiling")
+        if share < _COMPILING_SHARE_MAX:
+            return
 
 
 class Neo4j:
