@@ -15,7 +15,7 @@ from collections.abc import AsyncGenerator, Callable, Hashable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from functools import cached_property, partial
-from typing import Final, TypeVar, cast
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -247,7 +247,7 @@ class _QueryProgram:
         while cost is not None and (view := await store.columns(cost, plan.properties, run.spend)):
             budget = view.generation.file.budget
             view.limit_batches(run.batch_rows)
-            run.view, run.store = view, cast("Store", CachedStore(store, view))
+            run.view, run.store = view, CachedStore(store, view)
             split = None
             if may_scatter and view.generation.held is not None:
                 run.store_cost = max(cost, 0.0)
@@ -288,7 +288,7 @@ class _QueryProgram:
         if (view := await store.columns(request.cost, plan.properties, run.spend)) is None:
             raise NoRoom("the column cache is not ready")
         view.limit_batches(run.batch_rows)
-        run.view, run.store = view, cast("Store", CachedStore(store, view))
+        run.view, run.store = view, CachedStore(store, view)
         run.piece, run.profile = request.piece, {} if request.is_profiled else None
         answer = await answer_of(plan.pipeline, run, plan.width, split.outputs, request.bytes_max)
         if run.profile is not None:

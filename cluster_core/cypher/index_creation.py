@@ -5,7 +5,7 @@ from __future__ import annotations
 from cluster_core.cypher.errors import SchemaError, SchemaFault, argument_error
 from cluster_core.cypher.index_options import check_options, search_schema
 from cluster_core.cypher.parser.clauses import CreateIndex
-from cluster_core.cypher.store import Index, Store
+from cluster_core.cypher.store import Index, Schema
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.indexes.kinds import kind_named
 
@@ -18,7 +18,7 @@ def checked_name(name: Datum) -> str:
     return name
 
 
-async def create_index(command: CreateIndex, name: str, options: Datum, store: Store) -> None:
+async def create_index(command: CreateIndex, name: str, options: Datum, store: Schema) -> None:
     """Create an index or constraint, given its evaluated name and options."""
     search = search_schema(command.kind, command.labels, options) if command.labels else None
     if search is None:
@@ -36,7 +36,7 @@ async def create_index(command: CreateIndex, name: str, options: Datum, store: S
     await declare(wanted, store, if_not_exists=command.if_not_exists)
 
 
-async def declare(wanted: Index, store: Store, *, if_not_exists: bool = False) -> None:
+async def declare(wanted: Index, store: Schema, *, if_not_exists: bool = False) -> None:
     """Create ``wanted``. Raises SchemaError if an existing index or constraint conflicts."""
     existing = await store.create_index(wanted)
     if existing is None:

@@ -7,6 +7,8 @@ Otherwise the statement runs again with a new store, so it must have no other si
 Reads are batched, yield to the event loop, and raise TooLarge rather than return a partial result.
 An iterator sees the changes made before its first item was requested. Elements may be *unloaded*.
 In a statement that writes, each element has one object, which is changed in place.
+
+There is one protocol for each job. Code that needs only one of them asks for that one.
 """
 
 from __future__ import annotations
@@ -46,14 +48,20 @@ from cluster_core.scan.plan import Direction, OrderBy, Where
 __all__ = [
     "BatchOutcome",
     "BatchWork",
+    "Batching",
+    "CacheAccess",
     "Cardinality",
     "GraphStatistics",
     "Index",
     "IndexQuery",
     "Links",
     "Of",
+    "Reads",
+    "Schema",
     "Search",
+    "Services",
     "Store",
+    "Writes",
 ]
 
 Of = Literal["nodes", "edges"]
@@ -184,81 +192,13 @@ class BatchOutcome(NamedTuple):
 BatchWork = Callable[["Store"], Awaitable[list[list[Datum]]]]
 
 
-class Store(Protocol):
-    """A snapshot of the graph with a write buffer, as one statement or transaction sees it."""
+class Reads(Protocol):
+    """Reads of the graph. Lookups return loaded elements, and expansions unloaded ones."""
 
     @property
     def scanned(self) -> int:
         """The number of stored entries that this statement has read so far."""
         ...
-
-    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
-        """Return statistics for these labels and types, and for all elements.
-
-        They are usually cached; sampling takes some milliseconds for each.
-        """
-        ...
-
-    def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
-        """Return the indexes of :meth:`graph_stats` for these labels and types."""
-        ...
-
-    def discard_statistics(self, label: str | None) -> None:
-        """Make this server sample a label and type again, or all of them."""
-        ...
-
-    def steady_s(self) -> float:
-        """Return monotonic seconds, for ``PROFILE``."""
-        ...
-
-    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
-        """Yield the rows of a file for ``LOAD CSV``. Raises Unreadable and Overloaded."""
-        ...
-
-    def read_text(self, url: str) -> AsyncGenerator[str, None]:
-        """Like :meth:`read_csv`, for chunks of the file's text."""
-        ...
-
-    async def write_file(self, name: str, chunks: AsyncIterable[str]) -> None:
-        """Create or replace a file in the export folder. Raises Unwritable and Overloaded."""
-        ...
-
-    # The column cache. ``cost`` is the estimated time without it, in microseconds.
-
-    def wants_columns(self, cost: float) -> bool:
-        """Return True if a read-only statement should try the cache."""
-        ...
-
-    def wants_cached_prefix(self, saving: float) -> bool:
-        """Return True if the clauses before a statement's first write should try the cache."""
-        ...
-
-    def cache_statistics(self) -> CacheStatistics | None:
-        """Return the cache's statistics, if it has been built."""
-        ...
-
-    async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
-        """Return the cache at this snapshot, or None if reading the store would be quicker.
-
-        ``names`` are the properties that the statement reads.
-        """
-        ...
-
-    @property
-    def partition_count(self) -> int: ...
-
-    @property
-    def is_sharded(self) -> bool:
-        """True if this server's cache has the properties of only some partitions."""
-        ...
-
-    def fragment_servers(self) -> FragmentServers: ...
-
-    def intern(self, value: Datum) -> Datum:
-        """Return ``value`` with the cache's elements replaced by this store's, for writing."""
-        ...
-
-    # Lookups. The elements returned are loaded.
 
     def scan(
         self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
@@ -310,8 +250,6 @@ class Store(Protocol):
         """
         ...
 
-    # Expansion.
-
     def expand(
         self,
         nodes: Iterable[EntityId],
@@ -356,8 +294,49 @@ class Store(Protocol):
         """
         ...
 
-    # Writes. Values must be storable; None removes or omits a property. All raise EntityNotFound
-    # for a deleted element, NotLoaded, and TooLarge for too many changes.
+
+class CacheAccess(Protocol):
+    """The column cache. ``cost`` is the estimated time without it, in microseconds."""
+
+    def wants_columns(self, cost: float) -> bool:
+        """Return True if a read-only statement should try the cache."""
+        ...
+
+    def wants_cached_prefix(self, saving: float) -> bool:
+        """Return True if the clauses before a statement's first write should try the cache."""
+        ...
+
+    def cache_statistics(self) -> CacheStatistics | None:
+        """Return the cache's statistics, if it has been built."""
+        ...
+
+    async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
+        """Return the cache at this snapshot, or None if reading the store would be quicker.
+
+        ``names`` are the properties that the statement reads.
+        """
+        ...
+
+    @property
+    def partition_count(self) -> int: ...
+
+    @property
+    def is_sharded(self) -> bool:
+        """True if this server's cache has the properties of only some partitions."""
+        ...
+
+    def fragment_servers(self) -> FragmentServers: ...
+
+    def intern(self, value: Datum) -> Datum:
+        """Return ``value`` with the cache's elements replaced by this store's, for writing."""
+        ...
+
+
+class Writes(Protocol):
+    """Buffered writes. Values must be storable; None removes or omits a property.
+
+    All raise EntityNotFound for a deleted element, NotLoaded, and TooLarge for too many changes.
+    """
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node: ...
 
@@ -388,7 +367,13 @@ class Store(Protocol):
         """
         ...
 
-    # CALL { … } IN TRANSACTIONS.
+    def counters(self) -> dict[str, int]:
+        """Return the counters of the statement's uncommitted operations so far, likewise."""
+        ...
+
+
+class Batching(Protocol):
+    """The inner transactions of ``CALL { … } IN TRANSACTIONS``."""
 
     @property
     def runs_batches(self) -> bool:
@@ -417,11 +402,61 @@ class Store(Protocol):
         """Return the operations of the statement's committed batches, by counter name."""
         ...
 
-    def counters(self) -> dict[str, int]:
-        """Return the counters of the statement's uncommitted operations so far, likewise."""
+
+class Schema(Protocol):
+    """Indexes, constraints and statistics. Changes take effect at once."""
+
+    async def indexes(self) -> list[Index]:
+        """Return all declared indexes."""
         ...
 
-    # The client and the server.
+    async def indexes_named(self, name: str) -> list[Index]:
+        """Return the declared indexes with this name. Their states are not filled in."""
+        ...
+
+    async def create_index(self, index: Index) -> Index | None:
+        """Returns None if it was created, else the existing one whose name or schema conflicts.
+        Waits until a constraint holds, and creates none if existing data violates it."""
+        ...
+
+    async def drop_index(self, index: Index) -> bool:
+        """Drop one of :meth:`indexes`. Returns False if it no longer exists."""
+        ...
+
+    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
+        """Return statistics for these labels and types, and for all elements.
+
+        They are usually cached; sampling takes some milliseconds for each.
+        """
+        ...
+
+    def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
+        """Return the indexes of :meth:`graph_stats` for these labels and types."""
+        ...
+
+    def discard_statistics(self, label: str | None) -> None:
+        """Make this server sample a label and type again, or all of them."""
+        ...
+
+
+class Services(Protocol):
+    """What lies outside the graph, as far as the client may see it: files, users, the cluster."""
+
+    def steady_s(self) -> float:
+        """Return monotonic seconds, for ``PROFILE``."""
+        ...
+
+    def read_csv(self, url: str, format: CsvFormat) -> AsyncGenerator[CsvChunk, None]:
+        """Yield the rows of a file for ``LOAD CSV``. Raises Unreadable and Overloaded."""
+        ...
+
+    def read_text(self, url: str) -> AsyncGenerator[str, None]:
+        """Like :meth:`read_csv`, for chunks of the file's text."""
+        ...
+
+    async def write_file(self, name: str, chunks: AsyncIterable[str]) -> None:
+        """Create or replace a file in the export folder. Raises Unwritable and Overloaded."""
+        ...
 
     def deployment(self) -> Deployment: ...
 
@@ -452,27 +487,10 @@ class Store(Protocol):
         """
         ...
 
-    # The cluster's transactions, as far as this one's client may see them.
-
     async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]: ...
 
     async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]: ...
 
-    # Indexes and constraints; they take effect at once.
 
-    async def indexes(self) -> list[Index]:
-        """Return all declared indexes."""
-        ...
-
-    async def indexes_named(self, name: str) -> list[Index]:
-        """Return the declared indexes with this name. Their states are not filled in."""
-        ...
-
-    async def create_index(self, index: Index) -> Index | None:
-        """Returns None if it was created, else the existing one whose name or schema conflicts.
-        Waits until a constraint holds, and creates none if existing data violates it."""
-        ...
-
-    async def drop_index(self, index: Index) -> bool:
-        """Drop one of :meth:`indexes`. Returns False if it no longer exists."""
-        ...
+class Store(Reads, CacheAccess, Writes, Batching, Schema, Services, Protocol):
+    """A snapshot of the graph with a write buffer, as one statement or transaction sees it."""

@@ -9,7 +9,7 @@ from typing import Final
 from cluster_core.common.activity import RunningTransaction
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures import Procedure, Records
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Services
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.model.temporal.types import Duration
 
@@ -85,12 +85,12 @@ def _ids(given: Datum) -> list[str]:
     return ids
 
 
-async def _show(store: Store, *given: Datum) -> Records:
+async def _show(store: Services, *given: Datum) -> Records:
     found = await store.running_transactions(_ids(given[0]) if given else None)
     return [[column(one) for column in _COLUMNS.values()] for one in found]
 
 
-async def _terminate(store: Store, given: Datum) -> Records:
+async def _terminate(store: Services, given: Datum) -> Records:
     results = await store.terminate_transactions(_ids(given))
     return [[one.id, one.username, one.message] for one in results]
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from cluster_core.cypher.procedures.signatures import Procedure, Records
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Services
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["SHOWN", "TABLE"]
@@ -55,7 +55,7 @@ def _listing(
     """``details`` are the columns that only ``YIELD`` returns. Those that a row lacks are null."""
     columns = {**brief, **(details or {})}
 
-    async def body(store: Store, *arguments: Datum) -> Records:
+    async def body(store: Services, *arguments: Datum) -> Records:
         rows = await store.listing(subject, arguments)
         return [[row.get(column) for column in columns] for row in rows]
 
@@ -97,7 +97,7 @@ SHOWN: Final = dict(
 )
 
 
-async def _current_user(store: Store) -> Records:
+async def _current_user(store: Services) -> Records:
     return [
         [row["user"], row["roles"], ["password_change_required"] * row["passwordChangeRequired"]]
         for row in await store.listing("current user", ())

@@ -11,7 +11,7 @@ from typing import Final
 
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, argument_error
 from cluster_core.cypher.procedures.signatures import Procedure, Records
-from cluster_core.cypher.store import Index, Store
+from cluster_core.cypher.store import Index, Schema
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.indexes.kinds import kind_named
 
@@ -127,7 +127,7 @@ _CONSTRAINT_COLUMNS: Final[_Columns] = {
 
 
 async def _listing(
-    columns: _Columns, kind_of: Callable[[Index], str], store: Store, kind: str, entity: str
+    columns: _Columns, kind_of: Callable[[Index], str], store: Schema, kind: str, entity: str
 ) -> Records:
     """List what has a kind. The filters ``kind`` and ``entity`` are empty for all."""
     return (
@@ -160,7 +160,7 @@ def _is_built(indexes: Sequence[Index]) -> bool:
     return not any(index.state == "building" for index in indexes)
 
 
-async def _named(store: Store, name: str) -> Index:
+async def _named(store: Schema, name: str) -> Index:
     for index in await store.indexes():
         if index.name == name and _index_kind(index):
             return index
@@ -168,24 +168,24 @@ async def _named(store: Store, name: str) -> Index:
     raise argument_error(message).coded("Schema.IndexNotFound")
 
 
-async def _await_indexes(store: Store, _seconds: int | None = None) -> Records:
+async def _await_indexes(store: Schema, _seconds: int | None = None) -> Records:
     while not _is_built(await store.indexes()):  # noqa: ASYNC110
         await asyncio.sleep(_AWAIT_POLL_S)
     return []
 
 
-async def _await_index(store: Store, name: str, _seconds: int | None = None) -> Records:
+async def _await_index(store: Schema, name: str, _seconds: int | None = None) -> Records:
     while not _is_built([await _named(store, name)]):  # noqa: ASYNC110
         await asyncio.sleep(_AWAIT_POLL_S)
     return []
 
 
-async def _resample_index(store: Store, name: str) -> Records:
+async def _resample_index(store: Schema, name: str) -> Records:
     store.discard_statistics((await _named(store, name)).label or None)
     return []
 
 
-async def _resample_all(store: Store) -> Records:
+async def _resample_all(store: Schema) -> Records:
     store.discard_statistics(None)
     return []
 

@@ -17,7 +17,7 @@ from cluster_core.cypher.procedures.signatures import (
     function_signature,
     type_text,
 )
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Services
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["SHOWN"]
@@ -73,7 +73,7 @@ def _fields(kinds: Mapping[str, Kind], defaults: Mapping[str, str]) -> list[dict
     ]
 
 
-async def _executors(store: Store, *user: str | None) -> dict[str, set[str]]:
+async def _executors(store: Services, *user: str | None) -> dict[str, set[str]]:
     """Return the privileges on this database of each role that the client may know, or of ``user``.
 
     None stands for the client itself.
@@ -102,7 +102,7 @@ def _procedure(it: Procedure, roles: Mapping[str, set[str]]) -> list[Datum]:
     ]
 
 
-async def _procedures(store: Store, *user: str | None) -> Records:
+async def _procedures(store: Services, *user: str | None) -> Records:
     """With ``user``, list only those that the user or the API keys of this name may call."""
     procedures = [procedure for _, procedure in sorted(PROCEDURES.items())]
     if user:
@@ -129,7 +129,7 @@ def _is_built_in(function: Signature) -> bool:
     return not function.name.startswith(("apoc.", "gds."))
 
 
-async def _functions(store: Store, is_built_in: bool | None) -> Records:
+async def _functions(store: Services, is_built_in: bool | None) -> Records:
     waiting = {name: procedure.as_function for name, procedure in GRAPH_FUNCTIONS.items()}
     functions = (it for _, it in sorted((FUNCTIONS | ALL_AGGREGATES | waiting).items()))
     roles = [role for role, held in (await _executors(store)).items() if "access" in held]
@@ -141,7 +141,7 @@ def _setting(it: Setting) -> list[Datum]:
     return [*brief, it.value, it.is_explicit, it.valid_values, False]
 
 
-async def _settings(store: Store, *given: Datum) -> Records:
+async def _settings(store: Services, *given: Datum) -> Records:
     """As in Neo4j, a client without the privilege gets no rows."""
     settings = {it.name: it for it in store.deployment().settings()}
     names = set(settings if store.client().is_admin else ())

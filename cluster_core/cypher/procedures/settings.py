@@ -7,7 +7,7 @@ from typing import Final
 from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.procedures.arguments import present
 from cluster_core.cypher.procedures.signatures import Procedure, Records
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Services
 from cluster_core.cypher.values import Kind
 
 __all__ = ["TABLE"]
@@ -22,7 +22,7 @@ _SETTING: Final = {
 }
 
 
-async def _list_settings(store: Store, part: str | None) -> Records:
+async def _list_settings(store: Services, part: str | None) -> Records:
     wanted = present(part, "searchString").lower()
     return sorted(
         [name, description, value, False, default, value, is_explicit, valid_values]
@@ -33,7 +33,7 @@ async def _list_settings(store: Store, part: str | None) -> Records:
     )
 
 
-async def _client_settings(store: Store) -> Records:
+async def _client_settings(store: Services) -> Records:
     """Return those settings of Neo4j Browser for which its own default would be wrong."""
     has_login = "false" if store.client().principal is UNRESTRICTED else "true"
     return [
@@ -45,7 +45,7 @@ async def _client_settings(store: Store) -> Records:
     ]
 
 
-async def _check_setting(store: Store, name: str | None, value: str | None) -> Records:
+async def _check_setting(store: Services, name: str | None, value: str | None) -> Records:
     for setting in store.deployment().settings():
         if setting.name == name:
             problem = setting.problem_of(present(value, "value"))

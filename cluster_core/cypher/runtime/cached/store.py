@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable
-from typing import Any, Final
+from collections.abc import AsyncGenerator, Callable, Iterable
+from operator import attrgetter
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 import numpy as np
 
@@ -20,6 +21,9 @@ from cluster_core.scan.plan import Direction
 
 __all__ = ["CachedStore"]
 
+P = ParamSpec("P")
+R = TypeVar("R")
+
 _NODES_AT_A_TIME: Final = 8_192
 _RECORDS_AT_A_TIME: Final = 500
 _RECORD_WORK: Final = 4
@@ -27,19 +31,18 @@ _LOADED_BYTES_MAX: Final = 1 << 20
 """More is loaded by the store, which bounds the size of what one statement loads at a time."""
 
 
+def _forwarded(method: Callable[Concatenate[Store, P], R]) -> Callable[Concatenate[Any, P], R]:
+    """Return a member with the signature of ``method``, which is that of the uncached store."""
+    member = property(attrgetter(f"uncached.{method.__name__}"))
+    return cast("Callable[Concatenate[Any, P], R]", member)
+
+
 class CachedStore:
-    """A :class:`Store` without changes. All methods but these two are those of ``store``."""
+    """A :class:`Store` that expands and loads from ``view``. Nothing may be written meanwhile."""
 
     def __init__(self, store: Store, view: GraphView) -> None:
-        self._store = store
+        self.uncached: Final = store
         self._view = view
-
-    @property
-    def uncached(self) -> Store:
-        return self._store
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._store, name)
 
     async def expand(
         self,
@@ -85,4 +88,74 @@ class CachedStore:
                 node.read(known[node.id])
             await view.spend(_RECORD_WORK * len(ids) + len(nodes) // 2)
         if rest := [it for it in unloaded if it.properties is None]:
-            await self._store.load(rest)
+            await self.uncached.load(rest)
+
+    @property
+    def scanned(self) -> int:
+        return self.uncached.scanned
+
+    @property
+    def partition_count(self) -> int:
+        return self.uncached.partition_count
+
+    @property
+    def is_sharded(self) -> bool:
+        return self.uncached.is_sharded
+
+    @property
+    def runs_batches(self) -> bool:
+        return self.uncached.runs_batches
+
+    scan = _forwarded(Store.scan)
+    count = _forwarded(Store.count)
+    count_by_label = _forwarded(Store.count_by_label)
+    seek = _forwarded(Store.seek)
+    by_digest = _forwarded(Store.by_digest)
+    stored_nodes = _forwarded(Store.stored_nodes)
+    by_integer_id = _forwarded(Store.by_integer_id)
+    search = _forwarded(Store.search)
+    between = _forwarded(Store.between)
+    node = _forwarded(Store.node)
+    relationship = _forwarded(Store.relationship)
+    digest_of = _forwarded(Store.digest_of)
+
+    wants_columns = _forwarded(Store.wants_columns)
+    wants_cached_prefix = _forwarded(Store.wants_cached_prefix)
+    cache_statistics = _forwarded(Store.cache_statistics)
+    columns = _forwarded(Store.columns)
+    fragment_servers = _forwarded(Store.fragment_servers)
+    intern = _forwarded(Store.intern)
+
+    create_node = _forwarded(Store.create_node)
+    create_relationship = _forwarded(Store.create_relationship)
+    set_properties = _forwarded(Store.set_properties)
+    set_labels = _forwarded(Store.set_labels)
+    delete = _forwarded(Store.delete)
+    counters = _forwarded(Store.counters)
+
+    start_batch = _forwarded(Store.start_batch)
+    renew = _forwarded(Store.renew)
+    adopt = _forwarded(Store.adopt)
+    batch_counters = _forwarded(Store.batch_counters)
+
+    indexes = _forwarded(Store.indexes)
+    indexes_named = _forwarded(Store.indexes_named)
+    create_index = _forwarded(Store.create_index)
+    drop_index = _forwarded(Store.drop_index)
+    graph_stats = _forwarded(Store.graph_stats)
+    ready_indexes = _forwarded(Store.ready_indexes)
+    discard_statistics = _forwarded(Store.discard_statistics)
+
+    steady_s = _forwarded(Store.steady_s)
+    read_csv = _forwarded(Store.read_csv)
+    read_text = _forwarded(Store.read_text)
+    write_file = _forwarded(Store.write_file)
+    deployment = _forwarded(Store.deployment)
+    administer = _forwarded(Store.administer)
+    listing = _forwarded(Store.listing)
+    graph_catalog = _forwarded(Store.graph_catalog)
+    change_log = _forwarded(Store.change_log)
+    client = _forwarded(Store.client)
+    authorize = _forwarded(Store.authorize)
+    running_transactions = _forwarded(Store.running_transactions)
+    terminate_transactions = _forwarded(Store.terminate_transactions)
