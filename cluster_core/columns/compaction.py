@@ -94,4 +94,6 @@ async def carry_over(
                     types = None if edge_kind is None else old.edges.kinds.names[edge_kind]
                     await Traversal.of(view, "out" if outward else "in", types, with_edges=False)
                 case (tuple(labels), str(name)):
-                    await view.index(labels, name, new.held)
+                    await view.index(new.vertices, labels, name, new.held)
+                case (tuple(labels), str(name), "edges"):
+                    await view.index(new.edges, labels, name, new.held)

@@ -103,6 +103,7 @@ class Version(NamedTuple):
 class WantedIndex(NamedTuple):
     """A value index to build in the background."""
 
+    table: Table
     labels: tuple[str, ...]
     key: str
     also_decoded: tuple[str, ...]
@@ -351,9 +352,13 @@ class Generation:
 
     # Derived structures.
 
+    def index_key(self, table: Table, labels: tuple[str, ...], name: str) -> Hashable:
+        """Return the key of a value index. Its ``repr`` names the saved arrays."""
+        return (labels, name) if table is self.vertices else (labels, name, "edges")
+
     def built(self, index: WantedIndex) -> Sized | None:
         """Return a value index if it is built, and otherwise count a miss."""
-        if (key := (index.labels, index.key)) not in self._derived:
+        if (key := self.index_key(*index[:3])) not in self._derived:
             self._count_index_miss(index)
             return None
         self._derived.move_to_end(key)
@@ -364,7 +369,7 @@ class Generation:
 
         It is requested once, so an index that does not fit the budget is not built repeatedly.
         """
-        key = index.labels, index.key
+        key = index[:3]
         if key in self._index_misses or len(self._index_misses) < DERIVED_MAX:
             self._index_misses[key] += 1
             if self._index_misses[key] == INDEX_MISSES:

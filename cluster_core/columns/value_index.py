@@ -1,4 +1,4 @@
-"""Value index: the rows of some vertex kinds, sorted by one property.
+"""Value index: the rows of some kinds of vertices or edges, sorted by one property.
 
 It serves equality, ``IN`` and joins on numbers and strings, and ranges and ordering on numbers. It
 lists versions, visible or not, so a reader keeps only the rows that its snapshot sees.

@@ -72,6 +72,8 @@ _RUN_WORK: Final = 4 * SLICE_WORK
 _TEXTS_PER_WORK: Final = 5
 _INDEXED_ROW_BYTES: Final = 64
 """The memory for a row while a value index is built."""
+_INDEXED_ROWS_MIN: Final = 1_000_000
+"""An index of so many rows is built even if the cache cannot keep it in memory."""
 _INDEXED_AT_A_TIME: Final = 8_192
 _PENDING_ROWS_MAX: Final = 1_000
 """A short statement gathers no more rows than this to complete a value index."""
@@ -487,21 +489,33 @@ class GraphView:
 
     # Value indexes.
 
-    def probe_index(self, labels: tuple[str, ...], name: str) -> bool:
+    def can_index(self, table: Table, labels: tuple[str, ...]) -> bool:
+        """Return False if a value index would take so much memory that scans must do."""
+        limit = max(self.generation.file.budget.bytes_max // _INDEXED_ROW_BYTES, _INDEXED_ROWS_MIN)
+        ranges = table.base_ranges(self.kinds_with(table, labels)) if table.end > limit else ()
+        return sum(end - begin for begin, end in ranges) <= limit
+
+    def probe_index(self, table: Table, labels: tuple[str, ...], name: str) -> bool:
         """Return True if a value index is built and nearly complete. A missing one is counted."""
-        index = self.generation.built(WantedIndex(labels, name, self._names))
+        index = self.generation.built(WantedIndex(table, labels, name, self._names))
         return isinstance(index, ValueIndex) and len(index.pending) <= _PENDING_ROWS_MAX
 
     async def index(
-        self, labels: tuple[str, ...], name: str, partitions: Collection[Partition] | None = None
+        self,
+        table: Table,
+        labels: tuple[str, ...],
+        name: str,
+        partitions: Collection[Partition] | None = None,
     ) -> ValueIndex:
-        """Return an index of the vertices with ``labels`` by a property, building it if needed.
+        """Return an index of the entities with ``labels`` by a property, building it if needed.
 
-        With ``partitions``, it may or may not list the vertices of others.
+        With ``partitions``, it may or may not list the entities of others.
         """
-        table = self.vertices
         self.held.add((table, name))  # evicting the column would evict the index
-        index = await self.hold((labels, name), partial(self._build, labels, name))
+        if table is self.edges:
+            await self.hold_edges(labels or None)
+        key = self.generation.index_key(table, labels, name)
+        index = await self.hold(key, partial(self._build, table, labels, name))
         end = table.end
         while (begin := index.end) < end:
             wanted = self.kinds_with(table, labels)
@@ -509,31 +523,33 @@ class GraphView:
             if not len(rows):  # most writes are to other labels
                 index.end = end
                 break
-            entries = await self._entries(local := table.local(rows), name)
+            entries = await self._entries(table, local := table.local(rows), name)
             if index.end == begin:  # or another statement has extended it meanwhile
                 index.tail, index.end = index.tail.extended(local, *entries), end
                 if len(local) < len(rows):
                     index.pending = np.append(index.pending, np.setdiff1d(rows, local))
-        if index.pending.size and len(self._pending(index, partitions)):
+        if index.pending.size and len(self._pending(table, index, partitions)):
             async with index.entering:
-                await self._enter(index, self._pending(index, partitions), name)
+                await self._enter(table, index, self._pending(table, index, partitions), name)
         return index
 
-    def _pending(self, index: ValueIndex, partitions: Collection[Partition] | None) -> Array:
+    def _pending(
+        self, table: Table, index: ValueIndex, partitions: Collection[Partition] | None
+    ) -> Array:
         """Return the pending rows that this view sees, in ``partitions``."""
         rows = index.pending
         if partitions is not None:
             if (self.generation.held or frozenset()).issuperset(partitions):
                 return EMPTY
-            rows = rows[self.within(self.vertices, rows, partitions)]
-        seen: Array = rows[self._visible(rows)[1]]
+            rows = rows[self.within(table, rows, partitions)]
+        seen: Array = rows[self._visible(table, rows)[1]]
         return seen
 
-    async def _enter(self, index: ValueIndex, rows: Array, name: str) -> None:
+    async def _enter(self, table: Table, index: ValueIndex, rows: Array, name: str) -> None:
         """Gather pending rows, and add them to the index in memory."""
         self.generation.file.budget.make_room(_INDEXED_ROW_BYTES * len(rows))
-        entries = rows, *await self._entries(rows, name)
-        cut = int(rows.searchsorted(self.vertices.base_end))
+        entries = rows, *await self._entries(table, rows, name)
+        cut = int(rows.searchsorted(table.base_end))
         if cut:
             extend = partial(index.base.extended, *(it[:cut] for it in entries))
             index.replace_base(await compute(len(index.pending), extend))
@@ -541,20 +557,24 @@ class GraphView:
         index.pending = np.delete(index.pending, index.pending.searchsorted(rows))
 
     async def usable_index(
-        self, labels: tuple[str, ...], name: str, partitions: Collection[Partition] | None = None
+        self,
+        table: Table,
+        labels: tuple[str, ...],
+        name: str,
+        partitions: Collection[Partition] | None = None,
     ) -> ValueIndex | None:
         """Like :meth:`index`, but None after a tolerated failure. The answer never changes."""
-        key = labels, name, None if partitions is None else frozenset(partitions)
+        key = table, labels, name, None if partitions is None else frozenset(partitions)
         if key not in self._indexes:
             try:
-                self._indexes[key] = await self.index(labels, name, partitions)
+                self._indexes[key] = await self.index(table, labels, name, partitions)
             except CacheFailed as error:
                 self.tolerate(error)
                 self._indexes[key] = None
         return self._indexes[key]
 
-    async def _build(self, labels: tuple[str, ...], name: str) -> ValueIndex:
-        generation, table = self.generation, self.vertices
+    async def _build(self, table: Table, labels: tuple[str, ...], name: str) -> ValueIndex:
+        generation = self.generation
         column = await self._column(table, name)
 
         def rows_in(partitions: Collection[Partition] | None, row_bytes: int) -> Array:
@@ -565,35 +585,36 @@ class GraphView:
 
         async def make() -> list[Array]:
             entries = await self._entries(
-                rows := rows_in(generation.held, _INDEXED_ROW_BYTES), name
+                table, rows := rows_in(generation.held, _INDEXED_ROW_BYTES), name
             )
             return (
                 await compute(len(rows), partial(IndexPart().extended, rows, *entries))
             ).arrays()
 
-        arrays = await generation.arrays(repr((labels, name)), make, column.save_dictionary)
+        key = generation.index_key(table, labels, name)
+        arrays = await generation.arrays(repr(key), make, column.save_dictionary)
         pending = EMPTY
         if generation.held is not None:
             pending = rows_in(set(generation.shard.partitions) - generation.held, EMPTY.itemsize)
         return ValueIndex(column, IndexPart.of(arrays), table.base_end, pending)
 
-    async def _entries(self, rows: Array, name: str) -> tuple[Array, Array]:
+    async def _entries(self, table: Table, rows: Array, name: str) -> tuple[Array, Array]:
         """Return the tags and the data of ascending rows. A text appears as a string."""
-        column = await self._column(self.vertices, name)
+        column = await self._column(table, name)
         tags, data = np.zeros(len(rows), np.uint8), np.zeros(len(rows), np.int64)
         for begin in range(0, len(rows), _INDEXED_AT_A_TIME):
             some = rows[part := slice(begin, begin + _INDEXED_AT_A_TIME)]
             if column.undecoded(some).any():
-                await self._decode(self.vertices, some, name)
+                await self._decode(table, some, name)
             await column.pages.fetch(some)
             tags[part], data[part] = column.tags.take(some), column.data.take(some)
             if len(chosen := (tags[part] == TEXT).nonzero()[0] + begin):
                 texts = await self.texts(column, rows.take(chosen), data.take(chosen))
                 tags[chosen], data[chosen] = STRING, list(map(column.key_of, texts))
             await self.spend(len(chosen) + len(some) // 100)
-        if column.is_closed and self.vertices.has_foreign(rows):
-            unkept = self.vertices.foreign(rows[tags == UNCACHED])  # these may be strings
-            runs = self._foreign.values(self.vertices, unkept, name, is_brief=True)
+        if column.is_closed and table.has_foreign(rows):
+            unkept = table.foreign(rows[tags == UNCACHED])  # these may be strings
+            runs = self._foreign.values(table, unkept, name, is_brief=True)
             async with aclosing(runs):
                 async for some, values in runs:
                     chosen = rows.searchsorted(some[[type(it) is str for it in values]])
@@ -602,11 +623,11 @@ class GraphView:
         return tags, data
 
     def lookup(
-        self, parts: Sequence[Postings], low: Array, high: Array, sizes: Iterator[int]
+        self, table: Table, parts: Sequence[Postings], low: Array, high: Array, sizes: Iterator[int]
     ) -> Iterator[tuple[Array, Array]]:
-        """Find the vertices in inclusive ranges of index keys.
+        """Find the entities in inclusive ranges of index keys.
 
-        Yields the index of the range and the number of each vertex, in the order of the ranges.
+        Yields the index of the range and the number of each entity, in the order of the ranges.
         """
         ranges = [(part, *part.ranges(low, high)) for part in parts if len(part.keys)]
         if not ranges:
@@ -619,16 +640,15 @@ class GraphView:
                 order = owners.argsort(kind="stable")
                 owners, rows = owners.take(order), rows.take(order)
             for begin in range(0, len(rows), size := self.batch_rows):
-                numbers, is_visible = self.current(rows[begin : begin + size])
+                numbers, is_visible = self.current(table, rows[begin : begin + size])
                 yield owners[begin : begin + size][is_visible], numbers[is_visible]
 
-    def current(self, rows: Array) -> tuple[Array, Array]:
-        """Return the vertex of each row, and whether the row is the version that this view sees."""
+    def current(self, table: Table, rows: Array) -> tuple[Array, Array]:
+        """Return the entity of each row, and whether the row is the version that this view sees."""
         self.scanned += len(rows)
-        return self._visible(rows)
+        return self._visible(table, rows)
 
-    def _visible(self, rows: Array) -> tuple[Array, Array]:
-        table = self.vertices
+    def _visible(self, table: Table, rows: Array) -> tuple[Array, Array]:
         if table.end == table.base_end:
             return rows, np.ones(len(rows), np.bool_)
         numbers = table.numbers_of(rows)

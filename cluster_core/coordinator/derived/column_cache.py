@@ -604,7 +604,7 @@ class ColumnCache:
                     )
                 ) as view:
                     if isinstance(wanted, WantedIndex):
-                        await view.index(wanted.labels, wanted.key, generation.held)
+                        await view.index(wanted.table, wanted.labels, wanted.key, generation.held)
                     else:
                         await view.decode_kind(wanted.table, wanted.kind, wanted.key)
         self._budget.trim()

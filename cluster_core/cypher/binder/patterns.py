@@ -85,8 +85,13 @@ class _GraphBinder:
         graph.conditions += filters
         graph.post_filters = _post_filters(graph, filters)
         for condition in graph.conditions:
-            if isinstance(condition, expressions.HasLabels):
-                self.info.labels.update(condition.labels.names("all") or ())
+            is_disjunction = _operator_of(condition) == "OR"
+            for part in condition.walk() if is_disjunction else (condition,):
+                if isinstance(part, expressions.HasLabels):
+                    alternatives = part.labels.names("any") or ()
+                    self.info.labels.update(part.labels.names("all") or alternatives)
+                    is_disjunction |= len(alternatives) > 1
+            self.info.has_choices |= is_disjunction
         self.info.has_choices |= self.info.graphs > 1 or not _has_one_access_path(graph)
         return graph
 
@@ -229,7 +234,7 @@ def _has_one_access_path(graph: Graph) -> bool:
     """Return True for a single node or one hop from a CID: statistics cannot improve that plan."""
     if len(graph.nodes) == 1 and not graph.links:
         per_row = [it for it in graph.conditions if not slots_of(it) <= graph.declares]
-        if per_row and any(_operator_of(it) in ("IN", "OR") for it in graph.conditions):
+        if per_row and any(_operator_of(it) == "IN" for it in graph.conditions):
             return False  # the list may complete the key of a unique index
         return all(_operator_of(it) == "=" for it in per_row)
     if len(graph.nodes) != 2 or len(graph.links) != 1:

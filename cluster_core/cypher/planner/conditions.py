@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple
+from functools import cached_property
+from typing import Final, Literal, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link, Nested
-from cluster_core.cypher.binder.expressions import is_random, slots_of
+from cluster_core.cypher.binder.expressions import conjuncts, has_guard, is_random, slots_of
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Call, Expression, Property, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
@@ -16,7 +17,7 @@ from cluster_core.cypher.planner.point_ranges import regions_in
 from cluster_core.cypher.values import Datum
 from cluster_core.scan.plan import Operator
 
-__all__ = ["Compared", "Condition", "Facts", "Identified", "Pattern"]
+__all__ = ["Compared", "Condition", "Facts", "Identified", "JoinKey", "Pattern"]
 
 _OPERATORS: Final[dict[str, Operator]] = {
     "=": "eq",
@@ -32,6 +33,7 @@ _OPERATORS: Final[dict[str, Operator]] = {
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _JOINED_LISTS_MAX: Final = 16
 """The lists of one ``OR`` that are concatenated. Each makes the expression one level deeper."""
+_BRANCHES_MAX: Final = 16
 _INFALLIBLE: Final = (
     Slot,
     Property,
@@ -96,6 +98,17 @@ class Identified(NamedTuple):
     """The function is ``id()``, so the values may be integer ids."""
 
 
+class JoinKey(NamedTuple):
+    """An ``=`` or ``IN`` between an expression of one element and an expression of other slots."""
+
+    own: Expression
+    value: Expression
+    listed: Literal["own", "value"] | None
+    """The side that is the list of an ``IN``."""
+    needs: set[int]
+    condition: Condition
+
+
 @dataclass(slots=True)
 class Facts:
     """The predicates on one element that an access path can use."""
@@ -103,6 +116,9 @@ class Facts:
     labels: dict[str, Condition] = field(default_factory=dict)
     compared: list[Compared] = field(default_factory=list)
     identified: list[Identified] = field(default_factory=list)
+    keys: list[JoinKey] = field(default_factory=list)
+    disjunctions: dict[Condition, list[Facts]] = field(default_factory=dict)
+    """For a disjunction, what each of its alternatives requires of the element."""
 
 
 class Pattern:
@@ -153,6 +169,10 @@ class Pattern:
             case expressions.HasLabels(Slot(slot), labels):
                 for label in labels.names("all") or ():
                     self.facts[slot].labels.setdefault(label, condition)
+                if len(names := labels.names("any") or []) > 1:
+                    each = (expressions.Labels("all", [name]) for name in names)
+                    tests = [expressions.HasLabels(Slot(slot), label) for label in each]
+                    self._learn_alternatives(tests, condition)
             case expressions.Unary("IS NOT NULL", Property(Slot(slot), key)):
                 self.facts[slot].compared.append(Compared(key, "exists", None, set(), condition))
             case expressions.Binary() as comparison if of_id := id_comparison(comparison):
@@ -160,9 +180,44 @@ class Pattern:
             case expressions.Binary() as comparison:
                 for operator, subject, value in _readings(comparison):
                     self._learn_comparison(operator, subject, value, condition)
+                if comparison.operator == "IN":
+                    self._learn_key(comparison.right, comparison.left, "own", condition)
             case expressions.Connective("OR") as disjunction:
-                for subject, values in _as_memberships(disjunction):
+                for subject, values in (memberships := list(_as_memberships(disjunction))):
                     self._learn_comparison("IN", subject, values, condition)
+                if len(memberships) < len(condition.needs):
+                    self._learn_alternatives(list(_alternatives(disjunction)), condition)
+
+    def _learn_alternatives(self, alternatives: Sequence[Expression], condition: Condition) -> None:
+        if len(alternatives) > _BRANCHES_MAX or not self._may_repeat(condition):
+            return
+        graphs = (
+            Graph(conditions=conjuncts(part), declares=condition.needs) for part in alternatives
+        )
+        branches = [Pattern(graph).facts for graph in graphs]
+        for slot in sorted(condition.needs.intersection(*branches)):
+            self.facts[slot].disjunctions[condition] = [facts[slot] for facts in branches]
+
+    def _learn_key(
+        self,
+        own: Expression,
+        value: Expression,
+        listed: Literal["own", "value"] | None,
+        condition: Condition,
+    ) -> None:
+        if (needs := slots_of(value)) and len(slots := slots_of(own)) == 1:
+            (slot,) = slots
+            if slot not in needs and self._may_repeat(condition):
+                self.facts[slot].keys.append(JoinKey(own, value, listed, needs, condition))
+
+    def _may_repeat(self, condition: Condition) -> bool:
+        """Return True if an access path may evaluate parts of ``condition`` before its filter."""
+        parts = condition.expression.walk()
+        return not (self._has_guard or any(isinstance(part, Nested) for part in parts))
+
+    @cached_property
+    def _has_guard(self) -> bool:
+        return any(map(has_guard, self.graph.conditions))
 
     def _learn_id_comparison(self, comparison: IdComparison, condition: Condition) -> None:
         subject, value, several = comparison.subject, comparison.value, comparison.operator == "IN"
@@ -179,7 +234,8 @@ class Pattern:
     def _learn_comparison(
         self, operator: str, subject: Expression, value: Expression, condition: Condition
     ) -> None:
-        needs = slots_of(value)
+        if (needs := slots_of(value)) and operator in ("=", "IN"):
+            self._learn_key(subject, value, "value" if operator == "IN" else None, condition)
         match subject:
             case Property(Slot(slot), key) if slot not in needs and operator in _OPERATORS:
                 compared = Compared(key, _OPERATORS[operator], value, needs, condition)

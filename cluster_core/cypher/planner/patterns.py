@@ -16,9 +16,11 @@ from cluster_core.cypher.logical.analysis import is_volatile
 from cluster_core.cypher.logical.paging import is_one_element
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
+from cluster_core.cypher.planner.access_paths import STORE_COSTS, Find
 from cluster_core.cypher.planner.conditions import Condition, Pattern
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
-from cluster_core.cypher.planner.optimizer import STORE_COSTS, Find, Follow, Move, best_order
+from cluster_core.cypher.planner.joins import plan_hash_join, plan_union
+from cluster_core.cypher.planner.optimizer import Follow, Move, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import plan_step, split_body
 from cluster_core.cypher.planner.selectors import plan_selection
@@ -40,16 +42,18 @@ from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTra
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.operators import expand, paging, scans
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE, HopSpec
+from cluster_core.cypher.runtime.operators.joins import Key
 from cluster_core.cypher.runtime.operators.rows import Filter, PatternFilter
 from cluster_core.cypher.runtime.paths.reach import Reach, RepeatReach
 from cluster_core.cypher.runtime.paths.repeat import Repeat
 from cluster_core.cypher.runtime.paths.shortest_path import Shortest
 from cluster_core.cypher.runtime.paths.var_length import Trails
-from cluster_core.cypher.store import Index, Of
+from cluster_core.cypher.store import Index
 from cluster_core.scan.plan import OrderBy
 
 __all__ = ["Supply", "plan_graph"]
 
+_ACCESS_NAMES: Final = {"scan": "Scan", "seek": "Join", "hash": "HashJoin", "union": "UnionSeek"}
 _PUSHED_MAX: Final = 16
 _FIRST_PAGE_MIN: Final = 16
 _PRUNED_STEPS_MIN: Final = 3
@@ -300,12 +304,12 @@ class _GraphPlanner:
             or {*self.pending} - understood
         ):
             return False
-        find = Find(slot, links[0] if links else None, "scan", labels, compared, None, None)
+        find = Find(slot, links[0] if links else None, "scan", labels, compared)
         return self._count(find)
 
     def _count(self, find: Find) -> bool:
         statement = self.builder.statement
-        statement.count_scan(STORE_COSTS.scan + statement.estimates.count(_of(find), find.labels))
+        statement.count_scan(STORE_COSTS.scan + statement.estimates.count(find.of, find.labels))
         expressions = [it.condition.expression for it in find.compared]
         condition = conjunction(expressions, self.builder) if expressions else None
         self.supply = Supply(True, times := statement.slot())
@@ -319,7 +323,7 @@ class _GraphPlanner:
         if find.identified is not None:
             it = find.identified
             cids = evaluator_of(it.value, builder)
-            stage = partial(scans.ByCid, slot, _of(find), cids, it.several, it.by_id)
+            stage = partial(scans.ByCid, slot, find.of, cids, it.several, it.by_id)
             builder.add(
                 f"{noun}ByCid", self.formatter.of(it.condition.expression), stage, binds=[slot]
             )
@@ -331,16 +335,27 @@ class _GraphPlanner:
             builder.add("NodeIndexScanInOrder", details, scan, binds=[slot])
             self._drop(list(facts.labels.values()))
         else:
-            name = "Join" if find.how == "seek" else "Scan"
-            if (index := self._index_of(find)) is not None:
-                name = "UniqueIndexSeek" if index.unique else "IndexSeek"
-            builder.add(noun + name, self._details(find), self._search(find), binds=[slot])
+            name = noun + self._name(find)
+            builder.add(name, self._details(find), self._access(find), binds=[slot])
+            self.pushed = self.pushed if find.how == "scan" else None
             self._drop([] if find.link else list(facts.labels.values()))
         if slot == self.leader and not self.supply.is_stable:
             self._segments(slot)
         if find.link is not None:
             self.unbound.discard(slot)
             self._found_ends(find, Follow(find.link, False))
+
+    def _name(self, find: Find) -> str:
+        if find.how != "hash" and (index := self._index_of(find)) is not None:
+            return "UniqueIndexSeek" if index.unique else "IndexSeek"
+        return _ACCESS_NAMES[find.how]
+
+    def _access(self, find: Find) -> partial[Any]:
+        if find.how == "union":
+            return plan_union(find, self.builder, self._access)
+        if find.how == "hash":
+            return plan_hash_join(find, self.builder, self._search)
+        return self._search(find)
 
     def _index_of(self, find: Find) -> Index | None:
         return find.by_index
@@ -362,9 +377,7 @@ class _GraphPlanner:
             lists = tuple(it.operator == "in" for it in find.compared)
             return partial(scans.Seek, find.slot, find.labels, names, values, lists)
         first = BATCH if self.demand.order else self._first
-        row_by_row = find.by_index is not None and any(
-            it.needs and it.property in find.by_index.properties for it in find.compared
-        )
+        row_by_row = find.searches_by_row
         exact = None if row_by_row else self._exact_flag(find)
         return partial(scans.Scan, find.slot, self._scan_spec(find), first, row_by_row, exact=exact)
 
@@ -401,13 +414,13 @@ class _GraphPlanner:
             )
             for it in find.compared[:_PUSHED_MAX]
         ]
-        return scans.ScanSpec(_of(find), find.labels, pushed)
+        return scans.ScanSpec(find.of, find.labels, pushed)
 
     def _details(self, find: Find) -> str:
+        if find.branches:
+            return " | ".join(f"{self._name(it)} {self._details(it)}" for it, _ in find.branches)
         details = ":".join((self.formatter.name(find.slot), *find.labels))
-        conditions = self.formatter.all_of(
-            (it.expression for it in dict.fromkeys(it.condition for it in find.compared)), " AND "
-        )
+        conditions = self.formatter.all_of((it.expression for it in find.conditions), " AND ")
         return f"{details} WHERE {conditions}" if conditions else details
 
     # Expansions
@@ -635,20 +648,19 @@ class _CachedGraphPlanner(_GraphPlanner):
         return None if self._first_batch is None else BATCH
 
     def _order_tag(self) -> int | None:
-        statement = self.builder.statement
-        return statement.slot() if statement.has_order else None
+        return self.builder.statement.order_tag()
 
     def _store_rows_max(self, find: Find) -> int:
         if find.by_index is None:
             return 0
-        count = self.builder.statement.estimates.count(_of(find), find.labels)
+        count = self.builder.statement.estimates.count(find.of, find.labels)
         return max(int(count) // _STORE_ROWS_SHARE, _STORE_ROWS_MIN)
 
     def _count(self, find: Find) -> bool:
         if find.compared:
             return False
         self.supply = Supply(True, times := self.builder.statement.slot())
-        stage = partial(CachedCount, _of(find), find.labels, times)
+        stage = partial(CachedCount, find.of, find.labels, times)
         self.builder.add("CountInStore", self._details(find), stage)
         return True
 
@@ -657,17 +669,26 @@ class _CachedGraphPlanner(_GraphPlanner):
         ranged = (it.property for it in find.compared if it.operator in ("lt", "le", "gt", "ge"))
         return find.by_index or next((declared[it] for it in ranged if it in declared), None)
 
+    def _seek(self, find: Find) -> partial[Any]:
+        first, index, builder = find.compared[0], find.by_index, self.builder
+        assert first.value is not None
+        if index is None and find.keys:
+            fallback = plan_hash_join(find, builder, self._scan)
+        elif find.link is None and (first.operator == "eq" or (index and index.unique)):
+            fallback = super()._search(find)
+        else:
+            fallback = self._scan(find)
+        key = Key(evaluator_of(first.value, builder), first.operator == "in")
+        options = fallback, self._store_rows_max(find), builder.statement.has_order
+        return partial(CachedSeek, find.slot, find.of, find.labels, first.property, key, *options)
+
     def _search(self, find: Find) -> partial[Any]:
-        if find.how == "seek":
-            in_order = self.builder.statement.has_order
-            arguments = (*super()._search(find).args, self._store_rows_max(find), in_order)
-            return partial(CachedSeek, *arguments)
-        index = self._index_of(find)
-        row_by_row = index is not None and any(
-            it.needs and it.property in index.properties for it in find.compared
-        )
+        return self._seek(find) if find.how == "seek" else self._scan(find)
+
+    def _scan(self, find: Find) -> partial[Any]:
+        row_by_row = find._replace(by_index=self._index_of(find)).searches_by_row
         indexed = tuple(self.builder.statement.estimates.declared(find.labels))
-        store_rows_max = 0 if find.link else self._store_rows_max(find)
+        store_rows_max = self._store_rows_max(find)
         spec = self._scan_spec(find)
         options = self._first_batch, row_by_row, indexed, store_rows_max, self._order_tag()
         exact = None if row_by_row else self._exact_flag(find)
@@ -730,10 +751,6 @@ class _CachedGraphPlanner(_GraphPlanner):
     ) -> None:
         options = excludes_start, length, self._first_hops, self._order_tag()
         self._add("Reach", follow, partial(CachedReach, way, *options))
-
-
-def _of(find: Find) -> Of:
-    return "edges" if find.link else "nodes"
 
 
 def _overlap(one: Link, other: Link) -> bool:

@@ -88,6 +88,10 @@ class Statement:
         self.width += 1
         return self.width - 1
 
+    def order_tag(self) -> int | None:
+        """Return a free slot if an operator must keep the order of its input rows."""
+        return self.slot() if self.has_order else None
+
 
 @dataclass(slots=True)
 class PlanBuilder:

@@ -182,9 +182,9 @@ def test_scans_and_indexes_can_be_restricted_to_partitions(monkeypatch):
             table.payloads(numbers)
         for partitions in (generation.held, None):
             assert view.gathered.rows == 0
-            index = await view.index(("B",), "n", partitions)
+            index = await view.index(view.vertices, ("B",), "n", partitions)
             listed = np.concatenate([index.base.numbers.items, index.tail.numbers.items])
-            found, is_visible = view.current(listed.astype(np.int64))
+            found, is_visible = view.current(view.vertices, listed.astype(np.int64))
             assert sorted(found[is_visible]) == sorted(scanned(view, table, ["B"], partitions))
         assert view.gathered.rows == np.count_nonzero(~view.within(table, numbers, generation.held))
 

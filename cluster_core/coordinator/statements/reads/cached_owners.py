@@ -65,10 +65,8 @@ def _candidate(
     generation: Generation, point: ReadPoint, index: IndexDefinition, value: Value
 ) -> Stored | None:
     """Return a vertex that has had ``value`` at some time, in its cached version at ``point``."""
-    table, built = (
-        generation.vertices,
-        generation.built(WantedIndex((index.label,), index.property, ())),
-    )
+    table = generation.vertices
+    built = generation.built(WantedIndex(table, (index.label,), index.property, ()))
     if not isinstance(built, ValueIndex) or not (row := built.last_row(value)):
         return None
     rows = table.rows_at(table.numbers_of(np.array([row])), point.timestamp)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import aclosing
 from dataclasses import dataclass
 
 import numpy as np
@@ -11,8 +12,10 @@ from cluster_core.columns.arrays import EMPTY, Array, spread
 from cluster_core.columns.traversal import SIDES, Hops, Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
+from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying
+from cluster_core.cypher.runtime.operators.expand import Ends
 from cluster_core.cypher.runtime.operators.hops import HopSpec, key_of, refuse_unless_null
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.vectors import (
@@ -226,6 +229,13 @@ class CachedEnds(HopStage):
     async def accept(self, batch: Batch) -> Batches:
         view, way, sides = self.run.graph, self.way, SIDES[self.way.direction]
         assert way.slot is not None
+        if type(batch.column(way.slot)) is not Relationships:  # from an index of the store
+            ends = Ends(way, False, False, run=self.run, seed=self.seed)
+            for part in batch.slices(BATCH):
+                async with aclosing(ends.accept(part)) as outputs:
+                    async for output in outputs:
+                        yield output
+            return
         for part in batch.slices(max(view.batch_rows // len(sides), 1)):
             rows, is_outward = part.columnar(), np.tile(sides, len(part))
             if len(sides) > 1:

@@ -62,18 +62,16 @@ class AnchorScan(CachedScan):
         self.piece = self.run.piece
         self.partitions = self.piece.partitions
 
-    def _in_partitions(self, nodes: Array) -> Array:
-        view = self.run.graph
-        return view.within(view.vertices, nodes, self.piece.partitions)
+    def _in_partitions(self, numbers: Array) -> Array:
+        return self.run.graph.within(self.table, numbers, self.piece.partitions)
 
     def _in_bucket(self, numbers: Array) -> Array:
-        view = self.run.graph
-        ids = (view.vertices if self.spec.of == "nodes" else view.edges).id.take(numbers)
+        ids = self.table.id.take(numbers)
         mask: Array = (ids >> 32) % self.piece.buckets == self.piece.bucket
         return mask
 
     def listed(self, found: Iterator[tuple[Array, Array]]) -> Iterator[Array]:
-        return (nodes[self._in_partitions(nodes)] for _, nodes in found)
+        return (numbers[self._in_partitions(numbers)] for _, numbers in found)
 
     def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:
         if self.piece.buckets > 1:
@@ -83,6 +81,8 @@ class AnchorScan(CachedScan):
     async def _from_store(
         self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
     ) -> list[Element] | None:
+        if search.of != "nodes":
+            return None
         if not (nodes := await super()._from_store(search, comparisons, lookup)):
             return nodes
         numbers = self.run.graph.generation.numbers_of(node.id for node in nodes)
@@ -94,8 +94,7 @@ class AnchorScan(CachedScan):
 
     async def _is_exact(self, search: Search, lookup: Lookup | None) -> bool:
         """A scan that replaces a lost index needs the filter."""
-        view = self.run.graph
-        if lookup is None or not await view.usable_index(search.labels, lookup[0], self.partitions):
+        if lookup is None or not await self.index(lookup[0]):
             return False
         return await super()._is_exact(search, lookup)
 

@@ -12,13 +12,13 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, repeat
 from types import NoneType
 from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.arrays import EMPTY, Array, cuts
 from cluster_core.columns.properties import STRING_CHARACTERS_MAX
 from cluster_core.columns.scan_order import in_scan_order, merged
 from cluster_core.columns.table import Table
@@ -26,12 +26,13 @@ from cluster_core.columns.value_index import ValueIndex
 from cluster_core.columns.view import GraphView
 from cluster_core.common.types import Partition
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
-from cluster_core.cypher.runtime.context import READ_WORK
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
+from cluster_core.cypher.runtime.context import BATCH, READ_WORK
 from cluster_core.cypher.runtime.input_order import in_input_order
-from cluster_core.cypher.runtime.operators.scans import ScanSpec, Seek, paired
+from cluster_core.cypher.runtime.operators.joins import CompositeAccess, Key, Open
+from cluster_core.cypher.runtime.operators.scans import ScanSpec, paired
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
-from cluster_core.cypher.runtime.vectors import Nodes, Relationships, Scalar
+from cluster_core.cypher.runtime.vectors import Nodes, Objects, Relationships, Scalar, Vector
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element
 from cluster_core.scan.plan import AllOf, Comparison, OrderBy
@@ -54,18 +55,24 @@ def _table(view: GraphView, of: Of) -> Table:
     return view.vertices if of == "nodes" else view.edges
 
 
+def _entities(view: GraphView, of: Of, numbers: Array) -> Vector:
+    """Return the vector of the candidates that a logged search has found."""
+    view.reads.candidates(numbers)
+    return Nodes(numbers, view) if of == "nodes" else Relationships(numbers, view)
+
+
 def _equal_to(
-    view: GraphView, index: ValueIndex, values: Sequence[Datum], sizes: Iterator[int]
+    view: GraphView, table: Table, index: ValueIndex, values: Sequence[Datum], sizes: Iterator[int]
 ) -> Iterator[tuple[Array, Array]]:
-    """Yield the index of a value and the number of a node that may have it."""
+    """Yield the index of a value and the number of an entity that may have it."""
     kinds, parts = set(map(type, values)), (index.base, index.tail)
     if not _NUMBERS.isdisjoint(kinds):
         keys = np.array([it if type(it) in _NUMBERS else np.nan for it in values], np.float64)
-        yield from view.lookup([it.numbers for it in parts], keys, keys, sizes)
+        yield from view.lookup(table, [it.numbers for it in parts], keys, keys, sizes)
     if str in kinds:
         key_of = index.column.key_of
         keys = np.array([key_of(it) if type(it) is str else -1 for it in values])
-        yield from view.lookup([it.strings for it in parts], keys, keys, sizes)
+        yield from view.lookup(table, [it.strings for it in parts], keys, keys, sizes)
 
 
 def _runs_of_one_type(keys: Sequence[Datum]) -> list[slice]:
@@ -78,7 +85,7 @@ def _runs_of_one_type(keys: Sequence[Datum]) -> list[slice]:
 
 
 def _are_keys(values: Sequence[Datum]) -> bool:
-    """Return True if a value index lists all nodes that have one of these values."""
+    """Return True if a value index lists all entities that have one of these values."""
     lengths = map(len, filter(str.__instancecheck__, values))
     return _KEYED.issuperset(map(type, values)) and max(lengths, default=0) <= STRING_CHARACTERS_MAX
 
@@ -98,7 +105,7 @@ def _are_exact(keys: list[Datum]) -> bool:
 
 
 def _among(name: str, keys: list[Datum]) -> Comparison | None:
-    """Return a predicate that holds for every node with one of the ``keys``, if they are exact."""
+    """Return a predicate that holds for all entities with one of ``keys``, if they are exact."""
     sought = [it for it in keys if it is not None]
     return Comparison(name, "in", sought) if _are_exact(sought) else None
 
@@ -136,6 +143,11 @@ class CachedScan(BatchStage):
 
     def __post_init__(self) -> None:
         self.sizes = self.run.graph.sizes(self.first)
+        self.table = _table(self.run.graph, self.spec.of)
+
+    async def index(self, name: str) -> ValueIndex | None:
+        view = self.run.graph
+        return await view.usable_index(self.table, self.spec.labels, name, self.partitions)
 
     async def accept(self, batch: Batch) -> Batches:
         for part in batch.slices(1 if self.row_by_row else len(batch)):
@@ -147,9 +159,8 @@ class CachedScan(BatchStage):
             comparisons = [it for it in given if isinstance(it, Comparison)]
             lookup = self._lookup(comparisons)
             if (stored := await self._from_store(search, comparisons, lookup)) is not None:
-                for row in part.slices(1):
-                    for rows in paired(self.slot, [(row.rows()[0], stored)]):
-                        yield rows
+                for pairs in self._with_stored(part, stored):
+                    yield pairs
                 continue
             if await self._has_lost_index(search, lookup):
                 for some in [part] if self.order_tag is None else part.slices(1):
@@ -172,11 +183,22 @@ class CachedScan(BatchStage):
                 async for output in outputs:
                     yield output
 
+    def _with_stored(self, rows: Batch, stored: list[Element]) -> Iterator[Batch]:
+        """Pair each row with each element that the store has found."""
+        if len(rows) == 1:
+            yield from map(RowBatch, paired(self.slot, [(rows.rows()[0], stored)]))
+            return
+        columns, count, size = rows.columnar(), len(rows) * len(stored), self.run.graph.batch_rows
+        for begin in range(0, count, size):
+            owners, places = np.divmod(np.arange(begin, min(begin + size, count)), len(stored))
+            output = columns.take(owners)
+            output.set(self.slot, Objects(stored).take(places))
+            yield output
+
     async def _has_lost_index(self, search: Search, lookup: Lookup | None) -> bool:
-        view = self.run.graph
-        if lookup is None or not view.is_streaming:
+        if lookup is None or not self.run.graph.is_streaming:
             return False
-        return await view.usable_index(search.labels, lookup[0]) is None
+        return await self.index(lookup[0]) is None
 
     async def _is_exact(self, search: Search, lookup: Lookup | None) -> bool:
         """Return True if the value index lists only the nodes that have one of the keys."""
@@ -185,19 +207,28 @@ class CachedScan(BatchStage):
         name, keys = lookup
         if not (texts := [it for it in keys if type(it) is str]):
             return True
-        index = await self.run.graph.usable_index(search.labels, name, self.partitions)
+        index = await self.index(name)
         # A string without a code may be found by a hash.
         return index is not None and all(text in index.column.codes for text in texts)
 
     def _lookup(self, comparisons: list[Comparison]) -> Lookup | None:
         """Choose the comparison to look up, preferably one that has a declared index."""
         chosen = None
-        for it in comparisons if self.spec.of == "nodes" else ():
-            if (keys := _keys_of(it)) is not None:
+        for it in comparisons:
+            if (keys := _keys_of(it)) is not None and self._may_index(it.property):
                 if it.property in self.indexed:
                     return it.property, keys
                 chosen = chosen or (it.property, keys)
         return chosen
+
+    def _may_index(self, name: str) -> bool:
+        """Relationships are many, so an index that nobody has declared is built only in the
+        background."""
+        view, labels, is_declared = self.run.graph, self.spec.labels, name in self.indexed
+        fits = view.can_index(self.table, labels)
+        if self.spec.of == "nodes":
+            return is_declared or fits
+        return fits and (is_declared or view.probe_index(self.table, labels, name))
 
     async def _from_store(
         self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
@@ -207,9 +238,10 @@ class CachedScan(BatchStage):
             return None
         if lookup is not None:
             name, keys = lookup
-            if self.run.graph.probe_index(search.labels, name) or len(keys) > self.store_rows_max:
+            is_built = self.run.graph.probe_index(self.table, search.labels, name)
+            if is_built or len(keys) > self.store_rows_max:
                 return None
-        elif search.of == "nodes" and any(_range_of(comparisons, it) for it in self.indexed):
+        elif any(_range_of(comparisons, it) and self._may_index(it) for it in self.indexed):
             return None
         found: list[Element] = []
         async with aclosing(self.run.store.scan(search, first=self.store_rows_max + 1)) as pages:
@@ -233,9 +265,8 @@ class CachedScan(BatchStage):
     async def _candidates(
         self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
     ) -> Iterator[Array]:
-        view = self.run.graph
-        table = _table(view, search.of)
-        if (found := await self._from_index(search, comparisons, lookup)) is not None:
+        view, table = self.run.graph, self.table
+        if (found := await self._from_index(comparisons, lookup)) is not None:
             if not self.is_ordered:
                 return found
             numbers = np.concatenate([EMPTY, *found])
@@ -248,35 +279,33 @@ class CachedScan(BatchStage):
         return view.scan(table, search.labels, self.sizes, self.partitions)
 
     async def _from_index(
-        self, search: Search, comparisons: list[Comparison], lookup: Lookup | None
+        self, comparisons: list[Comparison], lookup: Lookup | None
     ) -> Iterator[Array] | None:
-        view, labels, within = self.run.graph, search.labels, self.partitions
-        if lookup is not None and (index := await view.usable_index(labels, lookup[0], within)):
-            return self.listed(_equal_to(view, index, lookup[1], self.sizes))
-        for name in self.indexed if search.of == "nodes" else ():
+        view = self.run.graph
+        if lookup is not None and (index := await self.index(lookup[0])):
+            return self.listed(_equal_to(view, self.table, index, lookup[1], self.sizes))
+        for name in self.indexed:
             bounds = _range_of(comparisons, name)
-            if bounds is not None and (index := await view.usable_index(labels, name, within)):
+            if bounds is not None and self._may_index(name) and (index := await self.index(name)):
                 parts = [index.base.numbers, index.tail.numbers]
                 low, high = np.array(bounds[:1]), np.array(bounds[1:])
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
                 if _RANGE_SHARE * count <= sum(len(it.keys) for it in parts):
-                    return self.listed(view.lookup(parts, low, high, self.sizes))
+                    return self.listed(view.lookup(self.table, parts, low, high, self.sizes))
         return None
 
     def listed(self, found: Iterator[tuple[Array, Array]]) -> Iterator[Array]:
-        """Return the nodes that a value index has found. Unlike a scan, it has any partitions."""
+        """Return what a value index has found. Unlike a scan, it has any partitions."""
         return (numbers for _, numbers in found)
 
     def product(self, rows: ColumnBatch, numbers: Array) -> Iterator[ColumnBatch]:
         """Pair each row with each of ``numbers``."""
-        kind = Nodes if self.spec.of == "nodes" else Relationships
         step = max(self.run.graph.batch_rows // max(len(numbers), 1), 1)
         for begin in range(0, len(rows), step):
             owners = np.arange(begin, min(begin + step, len(rows)))
             output = rows.take(owners.repeat(len(numbers)))
             paired_with = numbers if len(owners) == 1 else np.tile(numbers, len(owners))
-            output.set(self.slot, kind(paired_with, self.run.graph))
-            self.run.graph.reads.candidates(paired_with)
+            output.set(self.slot, _entities(self.run.graph, self.spec.of, paired_with))
             yield output
 
 
@@ -300,7 +329,7 @@ class OrderedCachedScan(CachedScan):
         lookup: Lookup | None,
     ) -> AsyncGenerator[Batch, None]:
         view, name = self.run.graph, self.wanted.property
-        if (index := await view.usable_index(search.labels, name)) is None:
+        if (index := await self.index(name)) is None:
             for numbers in view.scan(view.vertices, search.labels, self.sizes):
                 for unsorted in self.product(rows, numbers):
                     yield unsorted
@@ -329,7 +358,7 @@ class OrderedCachedScan(CachedScan):
     def _visible(self, rows: ColumnBatch, found: Array, *, is_ordered: bool) -> Iterator[Batch]:
         view = self.run.graph
         for begin in range(0, len(found), size := view.batch_rows):
-            numbers, is_visible = view.current(found[begin : begin + size])
+            numbers, is_visible = view.current(self.table, found[begin : begin + size])
             for output in self.product(rows, numbers[is_visible]):
                 if is_ordered and begin + size >= len(found):
                     output.set(self.presorted, Scalar(True, len(output)))
@@ -353,52 +382,74 @@ class CachedCount(BatchStage):
 
 
 @dataclass
-class CachedSeek(Seek):
-    """An index join on the first of the values. It leaves other types of values to the store."""
+class CachedSeek(CompositeAccess):
+    """An index join on one property."""
 
+    slot: int
+    of: Of
+    labels: tuple[str, ...]
+    name: str
+    key: Key
+    fallback: Open
+    """The access path for the values that a value index cannot look up, and until it is built."""
     store_rows_max: int
     """The input rows that are looked up in the store's index; 0 if it has none."""
     in_order: bool
     """The order of the input rows is kept."""
 
+    def __post_init__(self) -> None:
+        self.table, self.rows_max = _table(self.run.graph, self.of), BATCH
+        is_declared = self.of == "nodes" and self.store_rows_max > 0
+        self.may_index = is_declared or self.run.graph.can_index(self.table, self.labels)
+
     async def accept(self, batch: Batch) -> Batches:
+        view, table = self.run.graph, self.table
+        for part, values in await self._parts(batch):
+            keyed = None if values is None else await self._keys(values)
+            if not (keyed and (index := await view.usable_index(table, self.labels, self.name))):
+                async with aclosing(self.through(self.fallback, part)) as outputs:
+                    async for output in outputs:
+                        yield output
+                continue
+            (owners, keys), rows = keyed, part.columnar()
+            if view.reads.is_logging:
+                where = _among(self.name, keys)
+                view.reads.search(self.of == "nodes", self.labels, where, len(keys))
+            for some in _runs_of_one_type(keys) if self.in_order else [slice(0, len(keys))]:
+                for places, numbers in _equal_to(view, table, index, keys[some], view.sizes()):
+                    found = rows.take(owners[some].take(places))
+                    found.set(self.slot, _entities(view, self.of, numbers))
+                    yield found
+                await self.run.spend(READ_WORK)
+
+    async def _parts(self, batch: Batch) -> list[tuple[Batch, list[Datum] | None]]:
+        """Split the rows by the lengths of their lists. Those of the fallback have no values."""
         view = self.run.graph
         self.store_rows_max -= len(batch)
-        keyed = None
-        if self.store_rows_max < 0 or view.probe_index(self.labels, self.names[0]):
-            keyed = await self._keys(batch)
-        if keyed is None or (index := await view.usable_index(self.labels, self.names[0])) is None:
-            async with aclosing(self.feed(batch.rows())) as outputs:
-                async for output in outputs:
-                    yield output
-            return
-        (owners, keys), rows = keyed, batch.columnar()
-        if view.reads.is_logging:
-            view.reads.search(True, self.labels, _among(self.names[0], keys), len(keys))
-        for some in _runs_of_one_type(keys) if self.in_order else [slice(0, len(keys))]:
-            for places, numbers in _equal_to(view, index, keys[some], view.sizes()):
-                found = rows.take(owners[some].take(places))
-                found.set(self.slot, Nodes(numbers, view))
-                view.reads.candidates(numbers)
-                yield found
-            await self.run.spend(READ_WORK)
-
-    async def _keys(self, batch: Batch) -> tuple[Array, list[Datum]] | None:
-        """Return the keys to look up, and the row of each."""
+        if not self.may_index or not (
+            self.store_rows_max < 0 or view.probe_index(self.table, self.labels, self.name)
+        ):
+            return [(batch, None)]
         try:
-            values = (await self.values[0].vector(self.run, batch)).values()
+            values = (await self.key.evaluator.vector(self.run, batch)).values()
         except CypherError:
-            return None
+            return [(batch, None)]
         await self.run.spend(len(values))
-        if not self.lists[0]:
+        if not self.key.is_list:
+            return [(batch, values)]
+        lengths = np.array([len(value) if type(value) is list else 1 for value in values])
+        parts = cuts(lengths, repeat(self.run.batch_rows))
+        return [(batch.slice(part.start, part.stop), values[part]) for part in parts]
+
+    async def _keys(self, values: list[Datum]) -> tuple[Array, list[Datum]] | None:
+        """Return the row of each key, and the keys."""
+        if not self.key.is_list:
             return (np.arange(len(values)), values) if _are_keys(values) else None
         lists: list[list[Datum]] = []
         for items in values:
-            keys = _keys_of(Comparison("", "in", items)) if type(items) is list else None
-            if keys is None:
+            if (keys := _keys_of(Comparison("", "in", items))) is None:
                 return None
             lists.append(keys)
-            self.run.take(passing=self.run.handle(keys))
-            await self.run.spend(len(items))
+            await self.run.spend(len(items) if type(items) is list else 1)
         owners = np.arange(len(lists)).repeat(list(map(len, lists)))
         return owners, [key for keys in lists for key in keys]
