@@ -512,13 +512,20 @@ class Generation:
         """Return the tail's edges of a kind, or of all kinds, by their near end."""
         end, postings = self._recent.get((kind, outward), (self.edges.base_end, Postings()))
         if end < self.edges.end:
-            edges = self.edges.created(end)
-            if kind is not None:
-                edges = edges[self.edges.kind.take(edges) == kind]
-            nears = gather(self.source if outward else self.target, edges)
-            postings = postings.extended(nears, edges)
+            postings = self._with_edges(postings, self.edges.created(end), kind, outward)
             self._recent[kind, outward] = self.edges.end, postings
         return postings
+
+    def _with_edges(
+        self, postings: Postings, edges: Array, kind: int | None, outward: bool
+    ) -> Postings:
+        if kind is not None:
+            edges = edges[self.edges.kind.take(edges) == kind]
+        return postings.extended(gather(self.source if outward else self.target, edges), edges)
+
+    def have_new_edges(self, vertices: Array) -> Array:
+        """Return a mask that includes the ends of all :meth:`new_edges`."""
+        return self.has_new_edges.take(vertices)
 
     # Partitions.
 

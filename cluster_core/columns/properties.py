@@ -325,6 +325,19 @@ class PropertyColumn:
             return -2 - (int.from_bytes(digest) >> 2)
         return code
 
+    def entries_for(self, values: Sequence[Value]) -> tuple[Array, Array]:
+        """Return tags and data for values of no row. Any that would take room is ``UNCACHED``."""
+        tags = np.fromiter(map(self._tag_without_room, values), np.uint8)
+        data = np.zeros(len(tags), np.int64)
+        for tag in set(tags.tolist()) - {NULL, UNCACHED}:
+            chosen = (tags == tag).nonzero()[0]
+            data[chosen] = self._encoded(tag, EMPTY, map(values.__getitem__, chosen.tolist()))
+        return tags, data
+
+    def _tag_without_room(self, value: Value) -> int:
+        tag = _TAGS.get(type(value)) or ticks.tag_of(value) or UNCACHED
+        return UNCACHED if tag == LIST or (tag == STRING and value not in self.codes) else tag
+
     async def text_blocks(
         self, rows: Array, data: Array
     ) -> AsyncGenerator[tuple[Array, bytes, Array, Array], None]:

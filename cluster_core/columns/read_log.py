@@ -108,7 +108,7 @@ class ReadRecorder:
     def entities(self, table: Table, numbers: Array) -> None:
         if self._log is None or numbers is self._candidates:
             return
-        generation, numbers = self._generation, numbers[numbers != 0]
+        generation, numbers = self._generation, _stored(table := table.shared, numbers)
         kind = VERTEX if table is generation.vertices else EDGE
         codes = table.kinds_at(numbers, self._timestamp)
         for code, some in _grouped(codes, numbers):
@@ -123,7 +123,14 @@ class ReadRecorder:
     def lists(self, lists: Lists, vertices: Array) -> None:
         if self._log is None or (arrays := self._log.arrays_for(lists, len(vertices))) is None:
             return
-        arrays.append(self._generation.vertices.id.take(vertices[vertices != 0]))
+        table = self._generation.vertices
+        arrays.append(table.id.take(_stored(table, vertices)))
+
+
+def _stored(table: Table, numbers: Array) -> Array:
+    """Leave out null, and the entities that the transaction has created."""
+    stored: Array = numbers[(numbers != 0) & (numbers < table.capacity)]
+    return stored
 
 
 def _grouped(codes: Array, numbers: Array) -> list[tuple[int, Array]]:

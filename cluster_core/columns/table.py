@@ -177,6 +177,11 @@ class Table:
         self._block_extents = np.stack(blocks[1:], axis=1)
 
     @property
+    def shared(self) -> Table:
+        """This table without the changes of a transaction (``overlay_tables.py``)."""
+        return self
+
+    @property
     def fixed_bytes(self) -> int:
         """The memory that cannot be evicted. An update may touch a new page of :attr:`newest`."""
         updated = mmap.PAGESIZE * (self.end - self.base_end) if self.has_updates else 0
@@ -245,6 +250,10 @@ class Table:
         """Return the entities whose first row is at ``since`` or later in the tail."""
         found: Array = (self.previous[since : self.end] == 0).nonzero()[0] + since
         return found
+
+    def versioned(self) -> Array:
+        """Return the entities that have a row outside the base."""
+        return np.unique(self.first[self.base_end : self.end]).astype(np.int64)
 
     def base_range(self, kind: int | None) -> tuple[int, int]:
         """Return the base rows of a kind, or of all kinds."""

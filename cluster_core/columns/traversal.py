@@ -48,12 +48,12 @@ class _Recent:
 
     def __init__(self, generation: Generation, postings: Postings, outward: bool) -> None:
         self._postings = postings
-        self._has_any = generation.has_new_edges
+        self._has_any = generation.have_new_edges
         self._fars = generation.target if outward else generation.source
 
     def ranges(self, vertices: Array) -> tuple[Array, Array]:
         starts, counts = np.zeros(len(vertices), np.int64), np.zeros(len(vertices), np.int64)
-        if len(chosen := self._has_any.take(vertices).nonzero()[0]):
+        if len(chosen := self._has_any(vertices).nonzero()[0]):
             some = vertices.take(chosen)
             starts[chosen], counts[chosen] = self._postings.ranges(some, some)
         return starts, counts
@@ -211,7 +211,7 @@ class Traversal:
         self._view.reads.lists(self._asked, nears)
         for lists in self._lists:
             if isinstance(lists.adjacency, _Recent):
-                pairs = generation.has_new_edges.take(nears) & generation.has_new_edges.take(fars)
+                pairs = generation.have_new_edges(nears) & generation.have_new_edges(fars)
                 chosen = pairs.nonzero()[0]
                 ranges.append((lists, chosen, *lists.adjacency.ranges(nears.take(chosen))))
                 continue
@@ -290,12 +290,14 @@ def _adjacency(view: GraphView, kind: int | None, outward: bool) -> Awaitable[Ad
 
     first = view.edges.base_range(kind)[0]
     key = "lists", kind, outward
-    return view.hold(key, partial(_derived, view.generation, key, Adjacency, arrays))
+    return view.hold(key, partial(_derived, view.snapshot.generation, key, Adjacency, arrays))
 
 
 def _pair_index(view: GraphView, kind: int | None) -> Awaitable[PairIndex]:
     key = "pairs", kind
-    return view.hold(key, partial(_derived, view.generation, key, PairIndex, PairIndex.arrays))
+    return view.hold(
+        key, partial(_derived, view.snapshot.generation, key, PairIndex, PairIndex.arrays)
+    )
 
 
 async def _derived(

@@ -67,6 +67,11 @@ class ValueIndex:
         """The foreign rows that are not indexed yet, ascending. A view adds those that it sees."""
         self.entering = asyncio.Lock()
         """Held while pending rows are added."""
+        self.own_keys: dict[str, int] = {}
+        """In an overlay's copy: the keys of the strings that only its transaction has written."""
+
+    def key_of(self, text: str) -> int:
+        return self.own_keys.get(text) or self.column.key_of(text)
 
     def replace_base(self, base: IndexPart) -> None:
         self.base, self._base_bytes = base, base.size_bytes

@@ -124,7 +124,7 @@ class GraphView:
         self.edges: Final = generation.edges
         self.timestamp: Final = timestamp
         self.spend: Final = spend
-        self.reads: Final = ReadRecorder(generation, timestamp, log)
+        self.reads = ReadRecorder(generation, timestamp, log)
         self.batch_rows = generation.batch_rows
         self.scanned = 0
         """The number of entities and adjacency entries read so far."""
@@ -150,6 +150,19 @@ class GraphView:
         self.generation.readers.discard(self)
         self.generation.file.budget.settle()
         self.__dict__ = {"scanned": self.scanned, "gathered": self.gathered}
+
+    @property
+    def snapshot(self) -> GraphView:
+        """This view without the changes of its transaction (``overlay.py``)."""
+        return self
+
+    def own_elements(self, table: Table, numbers: Array) -> Iterator[tuple[int, object]]:
+        """Yield the index and the object of each entity that the transaction has changed."""
+        return iter(())
+
+    async def own_last(self, table: Table, batches: Iterator[Array]) -> Iterator[Array]:
+        """Move those entities to the end of an ordered scan, where the store has them."""
+        return batches
 
     def limit_batches(self, rows: int) -> None:
         self._batch_rows_max = min(self._batch_rows_max, max(rows, 1))
@@ -309,7 +322,7 @@ class GraphView:
         wanted = self.kinds_with(table, labels)
         count = sum(end - begin for begin, end in table.base_ranges(wanted))
         if any(wanted[kind] for kind in table.left):
-            changed = np.unique(table.first[table.base_end : table.end]).astype(np.int64)
+            changed = table.versioned()
             changed = changed[(changed < table.base_end) & wanted.take(table.kind.take(changed))]
             count -= len(changed) - len(self._of_kinds(table, changed, wanted))
         return count + len(self._newcomers(table, wanted))
@@ -435,13 +448,13 @@ class GraphView:
             async for some, values in runs:
                 places, foreign = foreign[: len(some)], foreign[len(some) :]
                 end = int(foreign[0]) if len(foreign) else len(rows)
-                merged = self._merged(table, rows[done:end], places - done, values, name)
+                merged = self.values_around(table, rows[done:end], places - done, values, name)
                 async with aclosing(merged):
                     async for run in merged:
                         yield run
                 done = end
 
-    async def _merged(
+    async def values_around(
         self, table: Table, rows: Array, foreign: Array, fetched: list[Any], name: str | None
     ) -> _Values:
         """Yield ``rows`` with their values, given those at the places ``foreign``."""

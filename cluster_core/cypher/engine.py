@@ -2,7 +2,7 @@
 
 A statement is parsed and bound once, cached by its database and text, and planned again when the
 statistics change. It has two plans: one reads the store, and its estimated cost decides whether and
-how long the statement waits for the column cache; the other reads the cache, up to the first write.
+how long the statement waits for the column cache; the other reads the cache.
 On a sharded cache, that plan may start by sending a fragment to other servers, which plan it again.
 """
 
@@ -225,9 +225,13 @@ class _QueryProgram:
         if self._mode == "explain":
             stats = await self._statistics(store)
             plan = await self._plan(stats)
+            overlaid = await self._overlaid(store, stats, plan)
             if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
-                split = self._split_at(cost + plan.spared_cost) if store.is_sharded else None
-                plan = await self._cached_plan(store, stats, split)
+                may_scatter = store.is_sharded and not store.wants_overlay(math.inf)
+                split = self._split_at(cost + plan.spared_cost) if may_scatter else None
+                plan = await self._cached_plan(store, stats, split, overlaid)
+            elif overlaid:
+                plan = await self._cached_plan(store, stats, None, overlaid, cached=False)
             servers = store.fragment_servers().preferred() if plan.is_distributed else ()
             return Table(
                 columns=columns,
@@ -244,15 +248,16 @@ class _QueryProgram:
         )
         run, may_scatter = start(), True
         cost = await self._cost_for_cache(store, stats, plan)
+        overlaid = await self._overlaid(store, stats, plan) if plan.savings else ()
         while cost is not None and (view := await store.columns(cost, plan.properties, run.spend)):
             budget = view.generation.file.budget
             view.limit_batches(run.batch_rows)
             run.view, run.store = view, CachedStore(store, view)
             split = None
-            if may_scatter and view.generation.held is not None:
+            if may_scatter and view.generation.held is not None and view is view.snapshot:
                 run.store_cost = max(cost, 0.0)
                 split = self._split_at(cost + plan.spared_cost)
-            cached_plan = await self._cached_plan(store, stats, split)
+            cached_plan = await self._cached_plan(store, stats, split, overlaid)
             try:
                 return await self._first_part(cached_plan, run, columns, stream=stream)
             except CacheFailed:
@@ -264,6 +269,8 @@ class _QueryProgram:
                 if run.view is None or not (cached_plan.is_distributed and _exceeds_memory(error)):
                     raise
                 run, may_scatter = start(), False  # received rows take more memory than cached ones
+        if overlaid:
+            plan = await self._cached_plan(store, stats, None, overlaid, cached=False)
         return await self._first_part(plan, run, columns, stream=stream)
 
     @cached_property
@@ -380,28 +387,57 @@ class _QueryProgram:
         if isinstance(store, CachedStore):  # dynamic Cypher shares the view of its caller
             return None
         if not self._query.writes:
-            return plan.cost if store.wants_columns(plan.cost) else None
+            is_wanted = store.wants_columns(plan.cost) or store.wants_overlay(plan.cost)
+            return plan.cost if is_wanted else None
         if stats is None and plan.cost > 0 and store.wants_cached_prefix(math.inf):
-            # The plan may scan. The indexes alone show a lookup by key, which needs no samples.
-            indexes = store.ready_indexes([*self._labels, *self._types])
-            if (plan := await self._plan(GraphStatistics({}, {}, indexes))).cost > 0:
-                plan = await self._plan(await store.graph_stats(self._labels, self._types))
+            plan = await self._estimated(store)
         return plan.cost if store.wants_cached_prefix(plan.cost) else None
 
+    async def _overlaid(
+        self, store: Store, stats: GraphStatistics | None, plan: Plan
+    ) -> tuple[int, ...]:
+        """Return the phases after a write that should try the cache."""
+        if stats is None and max(plan.savings.values()) > 0 and store.wants_cached_prefix(math.inf):
+            plan = await self._estimated(store)
+        savings = plan.savings.items()
+        return tuple(phase for phase, saving in savings if store.wants_cached_prefix(saving))
+
+    async def _estimated(self, store: Store) -> Plan:
+        """Plan a write that may scan. The indexes alone show a lookup by key, without samples."""
+        indexes = store.ready_indexes([*self._labels, *self._types])
+        plan = await self._plan(GraphStatistics({}, {}, indexes))
+        if max((plan.cost, *plan.savings.values())) > 0:
+            plan = await self._plan(await store.graph_stats(self._labels, self._types))
+        return plan
+
     async def _cached_plan(
-        self, store: Store, stats: GraphStatistics | None, split: Split | None
+        self,
+        store: Store,
+        stats: GraphStatistics | None,
+        split: Split | None,
+        overlaid: tuple[int, ...],
+        *,
+        cached: bool = True,
     ) -> Plan:
         stats = stats or await store.graph_stats(self._labels, self._types)
         stats = stats._replace(cached=store.cache_statistics())
-        return await self._plan(stats, cached=True, split=split)
+        return await self._plan(stats, cached=cached, split=split, overlaid=overlaid)
 
     async def _plan(
-        self, stats: GraphStatistics | None, *, cached: bool = False, split: Split | None = None
+        self,
+        stats: GraphStatistics | None,
+        *,
+        cached: bool = False,
+        split: Split | None = None,
+        overlaid: tuple[int, ...] = (),
     ) -> Plan:
         """Return a plan. It depends only on the text and the statistics, not on earlier runs."""
-        planned = self._planned.get(key := (cached, split is None, stats and bool(stats.nodes)))
+        key = cached, split is None, stats and bool(stats.nodes), overlaid
+        planned = self._planned.get(key)
         if planned is None or planned[0] != stats:
-            work = partial(plan_statement, self._query, self._info, self.text, stats)
+            work = partial(
+                plan_statement, self._query, self._info, self.text, stats, overlaid=overlaid
+            )
             planned = await self._replan(key, stats, partial(work, cached=cached, split=split))
         return planned[1]
 

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from cluster_core.columns.shard import Traffic
 from cluster_core.cypher.runtime.cached.fragments import Scatter
+from cluster_core.cypher.runtime.cached.overlay import Overlay
 from cluster_core.cypher.runtime.context import PieceUsage, ResourceUsage
-from cluster_core.cypher.runtime.pipeline import Pipeline
+from cluster_core.cypher.runtime.pipeline import Operator, Pipeline
 from cluster_core.cypher.statements import Execution, PlanStep
 
 __all__ = ["encoded_steps", "explained"]
@@ -86,7 +87,9 @@ def _tree(
     if left_out := len(pipeline) - len(shown):
         below = [PlanStep(name="…", details=f"{left_out} more operators")]
     for depth, operator in enumerate(shown, room - len(shown)):
-        inner = [step for each in operator.inner for step in _tree(each, profile, depth)]
+        inner = [
+            step for each in _subplans(operator, profile) for step in _tree(each, profile, depth)
+        ]
         spent = None if profile is None else profile.get(operator, ResourceUsage())
         step = PlanStep(
             name=operator.name,
@@ -105,6 +108,16 @@ def _tree(
             step = replace(step, details=f"{step.details}, on {', '.join(servers)}")
         below = [step]
     return below
+
+
+def _subplans(
+    operator: Operator, profile: Mapping[object, ResourceUsage] | None
+) -> Sequence[Pipeline]:
+    """Of an overlay's two plans, return those that have run, or else that for the cache."""
+    if operator.stage is not Overlay:
+        return operator.inner
+    used = [plan for plan in operator.inner if any(step in (profile or ()) for step in plan)]
+    return used or operator.inner[:1]
 
 
 def _with_pieces(fragment: PlanStep, first: ResourceUsage) -> PlanStep:

@@ -299,11 +299,15 @@ class CacheAccess(Protocol):
     """The column cache. ``cost`` is the estimated time without it, in microseconds."""
 
     def wants_columns(self, cost: float) -> bool:
-        """Return True if a read-only statement should try the cache."""
+        """Return True if a read-only statement should try the cache, and nothing is changed."""
+        ...
+
+    def wants_overlay(self, cost: float) -> bool:
+        """Return True if it should try the cache, with the transaction's changes laid over it."""
         ...
 
     def wants_cached_prefix(self, saving: float) -> bool:
-        """Return True if the clauses before a statement's first write should try the cache."""
+        """Return True if some reading clauses of a writing statement should try the cache."""
         ...
 
     def cache_statistics(self) -> CacheStatistics | None:
@@ -313,7 +317,8 @@ class CacheAccess(Protocol):
     async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
         """Return the cache at this snapshot, or None if reading the store would be quicker.
 
-        ``names`` are the properties that the statement reads.
+        ``names`` are the properties that the statement reads. After a write, the view is an
+        overlay, which is valid until the next one.
         """
         ...
 

@@ -142,6 +142,7 @@ def main(arguments: list[str]) -> int:
         if asked.cache in ("evicting", "reopened", "sharded"):
             small.setattr(store, "CACHED_COST_MIN", 0)
             small.setattr(store, "TRACKED_COST_MIN", 0)
+            small.setattr(store, "CHANGE_COST", 0)
             small.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
         if asked.cache == "sharded":
             small.setattr(store, "PATIENCE_S_MIN", 30)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
@@ -30,6 +30,7 @@ from cluster_core.cypher.parser.expressions import (
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.patterns import Supply, plan_graph
+from cluster_core.cypher.planner.phases import Phases
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
 from cluster_core.cypher.planner.prefetch import prefetch_plan
 from cluster_core.cypher.planner.projections import (
@@ -41,7 +42,6 @@ from cluster_core.cypher.planner.projections import (
 from cluster_core.cypher.planner.subplans import UNBOUNDED, subplan_of
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
 from cluster_core.cypher.runtime.cached.fragments import Scatter
-from cluster_core.cypher.runtime.cached.materialize import Materialize
 from cluster_core.cypher.runtime.expressions import evaluators
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
 from cluster_core.cypher.runtime.operators import calls, rows, updates
@@ -57,8 +57,6 @@ __all__ = ["Plan", "plan_fragment", "plan_statement"]
 _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
 """The estimate for a CSV file, which planning does not open."""
-_MATERIALIZE_COST: Final = 12
-"""Turning a cached row into objects costs a little more than reading it in a scan of the store."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +72,8 @@ class Plan:
     properties: tuple[str, ...]
     spared_cost: float = 0.0
     """The further cost if a ``LIMIT`` is never reached."""
+    savings: dict[int, float] = field(default_factory=dict)
+    """What the cache would save each reading phase after a write (``phases.py``)."""
 
     @property
     def is_distributed(self) -> bool:
@@ -88,17 +88,19 @@ def plan_statement(
     *,
     cached: bool = False,
     split: Split | None = None,
+    overlaid: tuple[int, ...] = (),
 ) -> Plan:
     """Plan a statement. With ``cached``, it reads the column cache until it first writes.
 
-    With a ``split``, it scatters the fragment if that starts with a scan and reads properties.
+    With a ``split``, it scatters the fragment if that starts with a scan and reads properties. The
+    ``overlaid`` phases read the cache after a write.
     """
     builder = _builder(query, info, text, Estimates(graph_stats, cached=cached))
     statement = builder.statement
     streams_file = info.reads_files and info.writes_in_transactions > 0  # too much to hold back
-    if query.writes and len(query.branches) == 1 and info.prefix_clauses and not streams_file:
-        prefix = query.branches[0][: info.prefix_clauses]
-        cost = _around_first_write(query, info, prefix, builder, graph_stats)
+    phases, savings = Phases(query, info, graph_stats, overlaid, _in_turn), dict[int, float]()
+    if query.writes and len(query.branches) == 1 and not streams_file:
+        cost, savings = phases.plan(query.branches[0][: info.prefix_clauses], builder)
     else:
         _query(query, builder, demand_at_end(query))
         cost = -math.inf if query.writes else statement.cost
@@ -107,11 +109,13 @@ def plan_statement(
         if _scatter(split, min(anchors), info, text, scattering):
             builder, statement = scattering, scattering.statement
             if query.writes:
-                _around_first_write(query, info, split.rest, builder, graph_stats)
+                phases.plan(split.rest, builder)
             else:
                 _clauses(split.rest, builder, demand_at_end(query))
     properties = tuple(statement.properties)
-    return Plan(builder.operators, statement.width, cost, properties, statement.spared_cost)
+    return Plan(
+        builder.operators, statement.width, cost, properties, statement.spared_cost, savings
+    )
 
 
 def plan_fragment(
@@ -165,28 +169,6 @@ def _scatter(
     stage = partial(Scatter, text, list(info.parameters), anchor, split.outputs, inner.operators)
     builder.add("Fragment", details, stage, binds=split.outputs)
     return bool(builder.statement.properties) or builder.statement.reads_unnamed
-
-
-def _around_first_write(
-    query: bound_tree.Query,
-    info: StatementInfo,
-    prefix: list[bound_tree.Clause],
-    builder: PlanBuilder,
-    graph_stats: GraphStatistics | None,
-) -> float:
-    """Plan the reading prefix, and the rest for the store. Return what the cache would save."""
-    statement, (clauses,) = builder.statement, query.branches
-    rest = clauses[info.prefix_clauses :]
-    demands = demands_on(prefix + rest, demand_at_end(query), statement.dependencies)
-    _in_turn(prefix, demands[: len(prefix)], builder)
-    saving = statement.scan_cost - _MATERIALIZE_COST * builder.rows if statement.cost else -math.inf
-    if statement.is_cached:
-        unused = frozenset(range(len(info.names))).difference(info.uses[info.prefix_uses :])
-        stage = partial(Materialize, unused, info.writes_in_transactions > 0)
-        builder.add("Materialize", "", stage)
-        statement.estimates = Estimates(graph_stats and graph_stats._replace(cached=None))
-    _in_turn(rest, demands[len(prefix) :], builder)
-    return saving
 
 
 def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand) -> Supply:

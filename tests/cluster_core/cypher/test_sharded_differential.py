@@ -9,11 +9,13 @@ from random import Random
 
 import pytest
 
+from cluster_core.columns import builder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher import engine
 from cluster_core.cypher.runtime.cached import fragments
 from tests.cluster_core.cypher.planner.test_reachability import compare_searches
 from tests.cluster_core.cypher.runtime.test_cached_writes import compare_writes
+from tests.cluster_core.cypher.runtime.test_overlay import COMPARISONS
 from tests.cluster_core.cypher.runtime.test_path_patterns_differential import compare_patterns
 from tests.cluster_core.cypher.test_differential import compare_statements, shorten_batches
 from tests.cluster_core.cypher.town import NO_CACHE
@@ -84,6 +86,13 @@ def test_searches_agree_with_brute_force(seed):
         assert await compare_searches(node, Random(f"reach {seed} sharded")) > 10
 
     on_shards(seed, compare)
+
+
+@pytest.mark.parametrize("compare", COMPARISONS)
+def test_overlays_agree_with_the_store(seed, compare, patch):
+    patch.setattr(builder, "TAIL_ROWS_MIN", 1_000)
+    patch.setattr(fragments, "ANSWER_BYTES_MAX", 1_000)
+    on_shards(seed, lambda node, _: compare(node, Random(seed)), misses_max=3)
 
 
 def test_writes_after_fragments_agree_with_the_store(seed):

@@ -326,13 +326,15 @@ class CypherClient(Client):
 
 
 class CachedReader(CypherClient):
-    """Reads with the operators of the column cache, also in transactions that go on to write."""
+    """Reads with the operators of the column cache, also before and after a transaction writes."""
 
     async def _do_something(self) -> None:
         self._requests += 1
         name, kind = f"{self.name}-{self._requests}", self.random.random()
         if kind < 0.2:
             await self._transact(name, [self._some_read(), self._some_step()])
+        elif kind < 0.3:
+            await self._transact(name, [self._some_step(), self._some_read(), self._some_read()])
         elif kind < 0.4:
             await self._transact(name, [self._some_read(), self._some_read()])
         else:

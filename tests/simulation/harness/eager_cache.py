@@ -41,6 +41,7 @@ def eager_cache(patience_s: float = 0.05, *, for_writes: bool = False) -> Iterat
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store, "CACHED_COST_MIN", 0)
         patch.setattr(store, "TRACKED_COST_MIN", 0)
+        patch.setattr(store, "CHANGE_COST", 0)
         if for_writes:
             patch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
         patch.setattr(store, "PATIENCE_S_MIN", patience_s)

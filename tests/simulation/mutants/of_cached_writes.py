@@ -183,7 +183,7 @@ MUTANTS = [
     ),
     _seen_by(
         reads_the_cache_after_a_write,
-        "a statement reads the cache only until its first write",
+        "a view of the cache ends before the next write",
         schedules.read_own_writes,
         "is not seen",
     ),

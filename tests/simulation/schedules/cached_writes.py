@@ -156,6 +156,7 @@ async def change_widened_loads(world: World) -> None:
             reading = f"""MATCH (p:Person) CREATE (:Run{number})
                 WITH p MATCH (p)-[l:LIKES]->(m) WHERE l.n + m.n = 0"""
             with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(store, "CHANGE_COST", -2 * ANY_SAVING)  # no overlay
                 patch.setattr(read_tracker, "LISTED_PER_CHANGE", 0)
                 found = await _interleaved(node, reading, *operations)
             assert found[0] == expected[0], "committed after a write unseen"
@@ -168,7 +169,8 @@ async def read_own_writes(world: World) -> None:
     await execute(node, CreateEdge("LIKES", person, await _create(node, "Post")))
     cases: list[tuple[str, list[Any]]] = [
         (f"{_LIKED} SET p.n = p.n + 1 RETURN p.n", [2, 2]),
-        (f"{_LIKED} DELETE l WITH DISTINCT p RETURN COUNT {{ (p)-->() }}", [0]),
+        (f"{_LIKED} SET l.n = 1 WITH DISTINCT p RETURN COUNT {{ (p)-[{{n: 1}}]->() }}", [2]),
+        (f"{_LIKED} DELETE l WITH DISTINCT p SET p.n = COUNT {{ (p)-->() }} RETURN p.n", [0]),
     ]
     with _cached_prefixes():
         for statement, expected in cases:

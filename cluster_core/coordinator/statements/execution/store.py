@@ -48,6 +48,7 @@ from cluster_core.coordinator.statements.results import (
     elements_in,
     with_elements,
 )
+from cluster_core.coordinator.statements.writes.cache_overlay import overlay_of
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.writes.constraint_check import check_constraints
 from cluster_core.coordinator.statements.writes.counters import Counters
@@ -97,6 +98,8 @@ PREFIX_SAVING_MIN: Final = 5_000
 """The cost that the cache must save a statement that writes. Such a statement cannot run
 speculatively, and searches in all partitions where lookups by key might have involved only one.
 """
+CHANGE_COST: Final = 2
+"""The cost of laying one change of the transaction over the cache."""
 COST_S: Final = 3e-6
 """The time that a unit of the optimizer's cost takes on the store, in a typical scan or join."""
 COST_BYTES: Final = 3_000
@@ -232,11 +235,18 @@ class SnapshotStore:
         least = CACHED_COST_MIN if self.snapshot_reader.read_tracker is None else TRACKED_COST_MIN
         return cost >= least and not self.changes.touched and self._context.columns.is_enabled
 
+    def wants_overlay(self, cost: float) -> bool:
+        return bool(self.changes.touched) and self._gains(cost - TRACKED_COST_MIN)
+
     def wants_cached_prefix(self, saving: float) -> bool:
+        return self._gains(saving - PREFIX_SAVING_MIN)
+
+    def _gains(self, saving: float) -> bool:
+        """The relationships of a deleted hub are not listed, so no overlay could hide them."""
         return (
-            saving >= PREFIX_SAVING_MIN
+            saving >= CHANGE_COST * len(self.changes.touched)
             and self.may_cache_prefix
-            and not (self.snapshot_reader.will_speculate or self.changes.touched)
+            and not (self.snapshot_reader.will_speculate or self.changes.deleted_hubs)
             and self._context.columns.is_enabled
         )
 
@@ -257,6 +267,8 @@ class SnapshotStore:
         view.offered_bytes = max(cost * COST_BYTES, OFFERED_BYTES_MIN)
         try:
             await view.hold_vertices()
+            if self.changes.touched:
+                view = await overlay_of(view, self.changes)
         except BaseException as error:
             view.close()
             if not isinstance(error, CacheFailed):

@@ -238,6 +238,8 @@ class SnapshotReader:
     def read_through(self, view: GraphView) -> None:
         """Count the reads of ``view`` as those of the current statement."""
         assert self._gather is not None
+        if (earlier := self._gather.view) is not None:
+            self._gather.scanned_earlier += earlier.scanned
         self._gather.view = view
 
     def read_log(self) -> ReadLog | None:

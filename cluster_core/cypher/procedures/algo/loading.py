@@ -24,7 +24,7 @@ async def load_subgraph(call: Invocation, selection: Selection) -> Subgraph:
         subgraph = await stored_subgraph(call, selection)
         subgraph.numbers = view.generation.numbers_of(subgraph.ids(subgraph.node_words))
         return subgraph
-    store = call.store  # the plan reads the store, as it does from the first write on
+    store = call.store  # the plan reads the store or an overlay, which has no projections
     stats = await store.graph_stats((), ())
     cost = graph_scan_cost(stats.nodes[None].count, stats.edges[None].count)
     view = await store.columns(cost, (), call.spend) if store.wants_columns(cost) else None

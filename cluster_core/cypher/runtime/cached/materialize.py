@@ -1,13 +1,12 @@
-"""Materialize operator: ends the part of a writing statement that reads the column cache.
+"""Materialize operator: ends a phase of a writing statement that reads the column cache.
 
-The cache shows the snapshot without the statement's changes. Writing operators are eager, so the
-clauses before the first of them have ended by the time anything changes, and only those read it.
+A view shows no changes that are made after it was opened. Writing operators are eager, so the
+clauses before one have ended by the time anything changes.
 
 ``IN TRANSACTIONS`` is not eager. Its input is held back until the cache has been read, because a
 statement whose cache fails starts again on the store, and would commit its first batches twice.
 
-A subquery or procedure that writes counts as the first write. A statement with both ``LOAD CSV``
-and ``IN TRANSACTIONS`` never reads the cache.
+A statement with both ``LOAD CSV`` and ``IN TRANSACTIONS`` never reads the cache.
 """
 
 from __future__ import annotations

@@ -70,7 +70,7 @@ def _equal_to(
         keys = np.array([it if type(it) in _NUMBERS else np.nan for it in values], np.float64)
         yield from view.lookup(table, [it.numbers for it in parts], keys, keys, sizes)
     if str in kinds:
-        key_of = index.column.key_of
+        key_of = index.key_of
         keys = np.array([key_of(it) if type(it) is str else -1 for it in values])
         yield from view.lookup(table, [it.strings for it in parts], keys, keys, sizes)
 
@@ -271,11 +271,12 @@ class CachedScan(BatchStage):
                 return found
             numbers = np.concatenate([EMPTY, *found])
             ordered = await in_scan_order(view.generation, table, numbers, view.spend)
-            return merged([ordered], view.sizes(self.first))
+            return await view.own_last(table, merged([ordered], view.sizes(self.first)))
         if search.of != "nodes":
             await view.hold_edges(search.labels or None)
         if self.is_ordered:
-            return await view.ordered_scan(table, search.labels, self.sizes, self.partitions)
+            found = await view.ordered_scan(table, search.labels, self.sizes, self.partitions)
+            return await view.own_last(table, found)
         return view.scan(table, search.labels, self.sizes, self.partitions)
 
     async def _from_index(

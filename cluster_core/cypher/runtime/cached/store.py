@@ -120,6 +120,7 @@ class CachedStore:
     digest_of = _forwarded(Store.digest_of)
 
     wants_columns = _forwarded(Store.wants_columns)
+    wants_overlay = _forwarded(Store.wants_overlay)
     wants_cached_prefix = _forwarded(Store.wants_cached_prefix)
     cache_statistics = _forwarded(Store.cache_statistics)
     columns = _forwarded(Store.columns)

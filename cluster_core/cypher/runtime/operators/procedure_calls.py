@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
+from cluster_core.columns.overlay import OverlayView
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced
@@ -53,7 +54,7 @@ class ProcedureInvocation:
         self._run = run
         self._procedure = procedure
         self.store, self.limits, self.functions = run.store, run.limits, run.function_context
-        self.view, self.meter = run.view, run
+        self.view, self.meter = None if isinstance(run.view, OverlayView) else run.view, run
         self.yielded = yielded
         self.kept_bytes = 0
 

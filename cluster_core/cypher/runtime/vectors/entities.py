@@ -45,7 +45,17 @@ class Entities(Coded):
             self._rows = self.view.rows(self.table, self.codes)
         return self._rows
 
-    def _with_nulls(self, values: list[Datum]) -> list[Datum]:
+    def in_snapshot(self) -> Entities | None:
+        """Return the same entities without an overlay, or None if it changes one of them."""
+        if (snapshot := self.view.snapshot) is self.view:
+            return self
+        is_changed = any(self.view.own_elements(self.table, self.codes))
+        return None if is_changed else type(self)(self.codes, snapshot)
+
+    def _completed(self, values: list[Datum]) -> list[Datum]:
+        """Put in the nulls, and the objects that have the transaction's changes."""
+        for index, element in self.view.own_elements(self.table, self.codes):
+            values[index] = element
         for index in (self.codes == 0).nonzero()[0].tolist():
             values[index] = None
         return values
@@ -59,7 +69,7 @@ class Nodes(Entities):
         return self.view.vertices
 
     def values(self) -> list[Datum]:
-        return self._with_nulls(list(map(Node, self.table.ids(self.codes))))
+        return self._completed(list(map(Node, self.table.ids(self.codes))))
 
 
 class Relationships(Entities):
@@ -82,4 +92,4 @@ class Relationships(Entities):
     def values(self) -> list[Datum]:
         sources, targets = self.ends(sources=True).values(), self.ends(sources=False).values()
         ids = self.table.ids(self.codes)
-        return self._with_nulls(list(map(Relationship, ids, self.types(), sources, targets)))
+        return self._completed(list(map(Relationship, ids, self.types(), sources, targets)))

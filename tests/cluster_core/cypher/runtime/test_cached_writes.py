@@ -1,4 +1,4 @@
-"""Tests of statements that read the column cache until their first write."""
+"""Tests of statements that read the column cache and write."""
 
 from __future__ import annotations
 
@@ -45,6 +45,7 @@ WRITES = [
     "MATCH (a:A) WHERE a.v IS NOT NULL SET a.v = -a.v",
     "MATCH (a:A) CALL (a) { MATCH (a)-->(b) RETURN max(b.k) AS k } SET a.top = k REMOVE a.v",
 ]
+READING_AGAIN = WRITES[3:5]
 GRAPH = """MATCH (a) OPTIONAL MATCH (a)-[r]->(b)
     RETURN a.k, labels(a), properties(a), type(r), properties(r), b.k"""
 
@@ -96,7 +97,9 @@ async def test_writes_after_cached_reads_agree_with_the_store(seed, monkeypatch)
         single_node(ClusterConfig(partition_count=2)) as cached,
         single_node(ClusterConfig(partition_count=2, storage=NO_CACHE)) as stored,
     ):
-        assert await compare_writes(cached, stored, Random(seed)) == dict.fromkeys(WRITES, 1)
+        views = await compare_writes(cached, stored, Random(seed))
+    for statement, count in views.items():
+        assert count == 1 or (count == 2 and statement in READING_AGAIN), statement
 
 
 @pytest.fixture
@@ -125,7 +128,8 @@ async def test_only_a_write_after_a_large_read_is_planned_for_the_cache(users):
         "MATCH (:User {id: $a})-->(i) SET i.seen = true": False,
         "MATCH (u:User {id: $a}) OPTIONAL MATCH (u)-->(i)<--()-->(j) DETACH DELETE u, i, j": False,
         "UNWIND $a AS e MATCH (u:User {id: e[0]}), (v:User {id: e[1]}) CREATE (u)-[:T]->(v)": False,
-        "CREATE (:Total) WITH 1 AS one MATCH (u:User {n: $a}) SET u.seen = true": False,
+        "CREATE (:Total) WITH 1 AS one MATCH (u:User {n: $a}) SET u.seen = true": True,
+        "CREATE (:Total) WITH 1 AS one MATCH (u:User {id: $a})-->(i) RETURN i": False,
     }
     for statement, is_cached in expected.items():
         names = [step.name for step in await plan_of(users, f"EXPLAIN {statement}")]
@@ -147,6 +151,21 @@ async def test_a_statement_that_keeps_conflicting_on_the_cache_tries_the_store(u
         WITH count(*) AS n CREATE (:Total) RETURN n"""
     assert await value_of(users, statement) == 10
     assert metrics.hits == retry.CACHED_ATTEMPTS
+
+
+@pytest.mark.slow
+async def test_a_range_after_a_write_reads_only_its_rows(users):
+    write, read = (
+        "MATCH (w:User {id: 1}) SET w.n = 10",
+        "MATCH (u:User) WHERE u.id < 4 RETURN sum(u.n)",
+    )
+    transaction, metrics = users.begin_cypher(), users.node.column_metrics
+    for statement in (f"{write} WITH w {read}", read):
+        result = await transaction.run(statement)
+        assert (result.rows, result.scanned < 20) == ([[15]], True)
+    await transaction.run("MATCH (:User {id: 2})-->(i) RETURN i")
+    transaction.rollback()
+    assert metrics.hits == 2
 
 
 def fail_after_the_first_scanned_batches(monkeypatch):

@@ -55,9 +55,9 @@ async def _keys(run: ExecutionContext, vector: Vector) -> Vector | None:
     if type(vector) is Maps:
         codes = np.ones(len(vector), np.int64) if vector.mask is None else 1 - vector.mask
         return await _names(run, codes, [(), tuple(vector.entries)])
-    if not isinstance(vector, Entities):
+    if not isinstance(vector, Entities) or (stored := vector.in_snapshot()) is None:
         return None
-    return await _names(run, *await key_lists(vector.view, vector.table, vector.rows()))
+    return await _names(run, *await key_lists(stored.view, stored.table, stored.rows()))
 
 
 async def _names(
@@ -83,9 +83,9 @@ def _end(sources: bool, vector: Vector) -> Vector | None:
 
 async def _cid(run: ExecutionContext, vector: Vector) -> Vector | None:
     """Read the digests from the heads of the records, which need not be decoded for that."""
-    if type(vector) is not Nodes:
+    if type(vector) is not Nodes or (stored := vector.in_snapshot()) is None:
         return None
-    view, table = vector.view, vector.table
+    view, table = stored.view, stored.table
     numbers, places = np.unique(vector.codes, return_inverse=True)
     if not view.exist(table, present := numbers[numbers != 0]).all():
         return None
@@ -102,8 +102,8 @@ async def _cid(run: ExecutionContext, vector: Vector) -> Vector | None:
 async def _id(run: ExecutionContext, vector: Vector) -> Vector | None:
     if not run.function_context.integer_ids:
         return await _cid(run, vector)
-    if not isinstance(vector, Entities):
-        return None
+    if not isinstance(vector, Entities) or (vector.codes >= vector.table.shared.capacity).any():
+        return None  # a new element has only a temporary id
     homes = vector.ends(sources=True) if type(vector) is Relationships else vector
     ids = integer_id_of_words(vector.table.id.take(vector.codes), homes.table.id.take(homes.codes))
     return Numbers(ids.astype(np.int64), vector.nulls())
