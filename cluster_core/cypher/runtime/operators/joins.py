@@ -12,6 +12,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import repeat
+from types import NoneType
 from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -20,7 +21,13 @@ from cluster_core.columns.arrays import EMPTY, Array, Postings, compute, cuts, s
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
-from cluster_core.cypher.runtime.context import BATCH, BULKY, ExecutionContext, size_of
+from cluster_core.cypher.runtime.context import (
+    BATCH,
+    BULKY,
+    BatchTooLong,
+    ExecutionContext,
+    size_of,
+)
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, Stage, batched
@@ -39,7 +46,9 @@ NESTED_ROWS_MAX: Final = 3
 _MEMORY_SHARE: Final = 16
 """A hash table takes one in so many bytes of the memory that is left."""
 _ENTRY_BYTES: Final = 24
-_PLAIN: Final = frozenset((int, float, str))
+_KERNEL_BATCHES: Final = 8
+"""Array kernels compute the keys of so many short batches at once."""
+_PLAIN: Final = frozenset((int, float, str, NoneType))
 
 
 @dataclass(kw_only=True)
@@ -93,14 +102,20 @@ class Key(NamedTuple):
 
     async def hashed(self, run: ExecutionContext, batch: Batch) -> AsyncGenerator[_Hashed, None]:
         """Yield all rows, in parts of bounded size."""
-        for part in batch.slices(BATCH):
-            passing = run.passing_bytes
-            values = await _outcomes(run, self.evaluator, part)
+        size = BATCH * (_KERNEL_BATCHES if self.evaluator.is_vectorized else 1)
+        parts, passing = list(batch.slices(size)), run.passing_bytes
+        while parts:
+            part, run.passing_bytes = parts.pop(0), passing
+            try:
+                values = await _outcomes(run, self.evaluator, part)
+            except BatchTooLong:
+                parts[:0] = part.slices(BATCH)
+                continue
             failed = np.zeros(len(part), np.bool_)
-            if _PLAIN.issuperset(map(type, values)):
+            if not any(issubclass(kind, list | Exception) for kind in set(map(type, values))):
+                owners = np.flatnonzero([value is not None for value in values])
                 hashes = np.array(await _hashes(run, values), np.int64)
-                yield _Hashed(part, np.arange(len(part)), hashes, failed)
-                run.passing_bytes = passing
+                yield _Hashed(part, owners, hashes.take(owners), failed)
                 continue
             failed[:] = [isinstance(value, Exception) for value in values]
             lists = list(map(self._items, values))
@@ -109,7 +124,7 @@ class Key(NamedTuple):
                 owners = np.arange(len(each)).repeat(list(map(len, each)))
                 hashes = np.array([code for codes in each for code in codes], np.int64)
                 yield _Hashed(part.slice(cut.start, cut.stop), owners, hashes, failed[cut])
-            run.passing_bytes = passing
+        run.passing_bytes = passing
 
     def _items(self, value: Datum) -> list[Datum]:
         if value is None or isinstance(value, Exception):
@@ -125,6 +140,8 @@ async def _outcomes(run: ExecutionContext, evaluator: Evaluator, batch: Batch) -
         try:
             return (await evaluator.vector(run, batch)).values()
         except CypherError:
+            if len(batch) > BATCH:
+                raise BatchTooLong from None
             return await evaluator.outcomes(run, batch.rows())
     except TooLarge as error:  # another condition may reject the row before this one is evaluated
         run.passing_bytes = passing
@@ -250,8 +267,9 @@ class HashJoin(CompositeAccess):
 class UnionSeek(CompositeAccess):
     """Runs one access path for each alternative of a disjunction.
 
-    A candidate belongs to the first branch whose conditions do not reject it, and that branch is
-    certain to find it. This removes duplicates without any state.
+    A candidate belongs to the first branch whose conditions it satisfies, which is certain to find
+    it. This removes duplicates without any state. If it satisfies none, the filter rejects it or
+    raises its error.
     """
 
     branches: list[tuple[Open, list[Evaluator]]]
@@ -262,10 +280,15 @@ class UnionSeek(CompositeAccess):
             async with aclosing(self.through(access, batch)) as outputs:
                 async for output in outputs:
                     for part in output.slices(BATCH):
-                        is_own = await self._accepted(conditions, part)
-                        for _, earlier in self.branches[:number] if conditions else ():
-                            is_own &= ~await self._accepted(earlier, part)
-                        yield part.where(is_own)
+                        yield await self._owned(number, part) if conditions else part
+
+    async def _owned(self, number: int, batch: Batch) -> Batch:
+        """Drop the candidates of a branch that belong to another."""
+        owners = np.full(len(batch), -1)
+        for other, (_, conditions) in enumerate(self.branches):
+            if (is_open := owners < 0).any() and not other == number == len(self.branches) - 1:
+                owners[is_open & await self._accepted(conditions, batch)] = other
+        return batch.where((owners == number) | (owners < 0))
 
     async def _accepted(self, conditions: list[Evaluator], batch: Batch) -> Array:
         run, passing, mask = self.run, self.run.passing_bytes, np.ones(len(batch), np.bool_)
@@ -273,7 +296,7 @@ class UnionSeek(CompositeAccess):
             try:
                 mask &= truths(await condition.vector(run, batch))[0]
             except CypherError:
-                mask &= list(map(bool, await condition.outcomes(run, batch.rows())))
+                mask &= [value is True for value in await condition.outcomes(run, batch.rows())]
             run.passing_bytes = passing
             await run.spend(30)
         return mask

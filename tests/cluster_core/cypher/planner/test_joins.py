@@ -135,6 +135,7 @@ async def test_a_join_has_the_rows_of_a_filter_in_input_order(
     if in_blocks:
         monkeypatch.setattr(joins, "_MEMORY_SHARE", 1 << 60)
         monkeypatch.setattr(joins, "BATCH", 16)
+        monkeypatch.setattr(joins, "_KERNEL_BATCHES", 1)
     match = f"WITH {ASKED} AS xs UNWIND range(0, 24) AS i WITH i, xs[i] AS x MATCH {pattern} WHERE"
     found = await rows_of(node, f"{match} {condition} RETURN i, n.k")
     expected = await rows_of(node, f"{match} n:V AND coalesce({condition}, false) RETURN i, n.k")
@@ -155,6 +156,12 @@ async def test_a_failing_key_raises_only_for_a_match(node, condition, guard, cou
     assert await value_of(node, f"{match} {guard} AND {condition} RETURN count(*)") == count
     with pytest.raises(CypherError, match="zero"):
         await rows_of(node, f"{match} {condition} RETURN count(*)")
+
+
+async def test_a_true_alternative_overrides_the_error_of_another(node):
+    match = "(n:P) WHERE (n.id = 1 / (i - 1) OR n.name = 'P1') AND n.plain + 0 < 2"
+    result, operators = await profile(node, match, 5)
+    assert (result.rows, "NodeUnionSeek" in operators) == ([[5]], True)
 
 
 async def test_one_hash_table_serves_all_batches(node):
