@@ -17,6 +17,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Sequence
 from contextlib import aclosing, suppress
+from itertools import product
 from operator import attrgetter
 from typing import Final, NamedTuple, Protocol, TypeVar, cast
 from weakref import WeakSet, WeakValueDictionary
@@ -347,8 +348,31 @@ class Generation:
         """Return the same object until the tables have grown by a tenth, so plans stay cached."""
         rows = self.vertices.end + self.edges.end
         if self._statistics is None or rows > 1.1 * self._statistics[0]:
-            self._statistics = rows, CacheStatistics(self.vertices, self.edges, self.ends)
+            statistics = CacheStatistics(self.vertices, self.edges, self.ends, self.degree)
+            self._statistics = rows, statistics
         return self._statistics[1]
+
+    def degree(
+        self,
+        labels: tuple[str, ...],
+        name: str,
+        value: object,
+        types: tuple[str, ...] | None,
+        sources: tuple[bool, ...],
+    ) -> int | None:
+        """Estimate the degree of a vertex with this value, if the structures in memory tell it."""
+        index = self._derived.get(self.index_key(self.vertices, labels, name))
+        if not isinstance(index, ValueIndex) or not (row := index.last_row(value)):
+            return None
+        number = row if row < self.vertices.base_end else self.vertices.first.item(row)
+        vertex, degree = np.array([number]), 0
+        for kind, outward in product(self.edges.kinds.of_types(types), sources):
+            if not isinstance(lists := self._derived.get(("lists", kind, outward)), Adjacency):
+                return None
+            degree += lists.ranges(vertex)[1].item()
+            if self.has_new_edges[number] and (recent := self._recent.get((kind, outward))):
+                degree += recent[1].ranges(vertex, vertex)[1].item()
+        return degree
 
     # Derived structures.
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, Callable, Hashable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from functools import cached_property, partial
@@ -44,7 +44,7 @@ from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, UNSTABLE_PAGE, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.parser import parse
-from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement
+from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement, with_variants
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.runtime.cached.fragments import answer_of
@@ -232,6 +232,7 @@ class _QueryProgram:
                 plan = await self._cached_plan(store, stats, split, overlaid)
             elif overlaid:
                 plan = await self._cached_plan(store, stats, None, overlaid, cached=False)
+            plan = await self._variant(plan, parameters)
             servers = store.fragment_servers().preferred() if plan.is_distributed else ()
             return Table(
                 columns=columns,
@@ -266,7 +267,8 @@ class _QueryProgram:
                 budget.count_fallback()
                 run, cost = start(), None
             except TooLarge as error:
-                if run.view is None or not (cached_plan.is_distributed and _exceeds_memory(error)):
+                is_distributed = (await self._variant(cached_plan, parameters)).is_distributed
+                if run.view is None or not (is_distributed and _exceeds_memory(error)):
                     raise
                 run, may_scatter = start(), False  # received rows take more memory than cached ones
         if overlaid:
@@ -306,6 +308,7 @@ class _QueryProgram:
         self, plan: Plan, run: ExecutionContext, columns: list[str], *, stream: bool
     ) -> Table:
         run.prepare = _prepare_dynamic
+        plan = await self._variant(plan, run.parameters)
         parts = self._execute(plan, run, columns, stream=stream)
         table = await anext(parts)
         if table.has_more:
@@ -435,18 +438,24 @@ class _QueryProgram:
         key = cached, split is None, stats and bool(stats.nodes), overlaid
         planned = self._planned.get(key)
         if planned is None or planned[0] != stats:
-            work = partial(
-                plan_statement, self._query, self._info, self.text, stats, overlaid=overlaid
-            )
-            planned = await self._replan(key, stats, partial(work, cached=cached, split=split))
+            work = partial(plan_statement, self._query, self._info, self.text)
+            work = partial(work, cached=cached, split=split, overlaid=overlaid)
+            planned = await self._replan(key, stats, partial(with_variants, work, stats))
         return planned[1]
 
     async def _replan(
         self, key: Hashable, stats: GraphStatistics | None, work: Callable[[], Plan]
     ) -> tuple[GraphStatistics | None, Plan]:
-        characters = len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs
-        planned = self._planned[key] = stats, await _in_thread_if_long(characters, work)
+        planned = self._planned[key] = stats, await self._planning(work)
         return planned
+
+    def _planning(self, work: Callable[[], Plan]) -> Awaitable[Plan]:
+        return _in_thread_if_long(len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs, work)
+
+    async def _variant(self, plan: Plan, parameters: Mapping[str, Datum]) -> Plan:
+        if plan.variants is None:
+            return plan
+        return await plan.variants.choose(parameters, self._planning) or plan
 
 
 class _ProgramCache:

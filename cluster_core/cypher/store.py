@@ -24,7 +24,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from typing import Literal, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple, Protocol
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.shard import Traffic
@@ -175,7 +175,10 @@ class GraphStatistics(NamedTuple):
     indexes: Sequence[Index]
     """The ready indexes on the statement's labels and types."""
     cached: CacheStatistics | None = None
-    """Known only for a plan that reads the column cache."""
+    factors: dict[Any, float] | None = None
+    """By how much the parameters differ from the averages (``planner/sniffing.py``). The planner
+    adds 1 for each further average that it assumes.
+    """
 
 
 class BatchOutcome(NamedTuple):

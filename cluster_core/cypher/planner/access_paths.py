@@ -9,10 +9,7 @@ from typing import Final, Literal, NamedTuple
 from cluster_core.cypher.binder.bound_tree import Link
 from cluster_core.cypher.planner.cardinality import (
     DEFAULT_SELECTIVITY,
-    LIST_ITEMS,
     Estimates,
-    key_count,
-    unique_key,
 )
 from cluster_core.cypher.planner.conditions import (
     Compared,
@@ -54,6 +51,8 @@ _ENTRIES_PER_RECORD: Final = 8
 """So many index entries are read in the time of one record."""
 _UNION_GAIN: Final = 2
 """A union tests its candidates several times, so it must be cheaper by this factor."""
+_BRANCH_COST: Final = 40
+"""The fixed cost of those tests, for which a few thousand cached nodes can be scanned."""
 _TYPES_MAX: Final = 16
 
 
@@ -133,13 +132,16 @@ class AccessPaths:
         for compared in facts.compared:
             shares[compared.condition] = estimates.selectivity(of, labels, compared)
         for identified in facts.identified:
-            shares[identified.condition] = (LIST_ITEMS if identified.several else 1) / count
+            shares[identified.condition] = self._ids(identified) / count
         for condition, branches in facts.disjunctions.items():
             share = sum(self._estimate(of, (*labels, *each.labels), each) for each in branches)
             shares.setdefault(condition, min(share, DEFAULT_SELECTIVITY))
         for condition, share in (dict.fromkeys(facts.labels.values(), 1.0) | shares).items():
             self.selectivities[condition] = min(share, self.selectivities.get(condition, 1.0))
         return math.prod(shares.values())
+
+    def _ids(self, identified: Identified) -> float:
+        return self._estimates.items(identified.value) if identified.several else 1
 
     def _share(self, conditions: Iterable[Condition]) -> float:
         return math.prod(map(self.selectivities.__getitem__, conditions))
@@ -165,7 +167,7 @@ class AccessPaths:
             return self._search(scan._replace(keys=()), rows)
         for identified in facts.identified:
             if self._is_known(identified.needs, unbound):
-                count = LIST_ITEMS if identified.several else 1
+                count = self._ids(identified)
                 find = Find(slot, link, "cid", scan.labels, [], identified)
                 return Access(find, rows * count * self.costs.look_up, count)
         if link is not None and link.types and len(link.types) > 1:
@@ -208,6 +210,7 @@ class AccessPaths:
         is_join = any(branch.keys for branch, _ in union.find.branches)
         test = self.costs.row + self.costs.hash * is_join  # the filter then computes keys too
         cost, rival = (each.cost + rows * each.matches * test for each in (union, other))
+        cost += 0 if is_join or is_indexed else _BRANCH_COST * len(union.find.branches)
         is_unlabelled = not (other.find.labels or other.find.branches)
         return _UNION_GAIN * cost < rival or (is_indexed and is_unlabelled)
 
@@ -223,7 +226,9 @@ class AccessPaths:
         costs, index, count = self.costs, find.by_index, self._estimates.count(scan.of, scan.labels)
         matches, lookups = count * self._share(find.conditions), rows if find.how == "seek" else 1
         if index is not None and index.unique:
-            keys = key_count(unique_key(index, find.compared))
+            keys = math.prod(
+                map(self._estimates.values, self._estimates.unique_key(index, find.compared))
+            )
             matches, cost = min(matches, keys), lookups * keys * costs.look_up
         else:
             listed = matches
@@ -260,7 +265,7 @@ class AccessPaths:
         The store seeks only nodes, and the items of a list only in a unique index.
         """
         compared, index = find.compared, find.by_index
-        key = unique_key(index, compared) if index is not None and index.unique else []
+        key = self._estimates.unique_key(index, compared) if index and index.unique else []
         if any(each.operator == "in" for each in key) and any(each.needs for each in key):
             return sorted(key, key=compared.index) if self._estimates.is_cached else key
         on_cache = self._estimates.is_cached and find.keys and not key

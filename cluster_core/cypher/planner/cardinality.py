@@ -1,19 +1,25 @@
-"""Cardinality estimation from sampled statistics. A wrong estimate affects only speed."""
+"""Cardinality estimation from samples and the cache's counts. A wrong one affects only speed."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
-from itertools import takewhile
+from collections.abc import Hashable, Iterable
+from itertools import islice, takewhile
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Link
-from cluster_core.cypher.parser.expressions import Constant, ListOf
-from cluster_core.cypher.planner.conditions import Compared
+from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Parameter
+from cluster_core.cypher.planner.conditions import Compared, Facts
+from cluster_core.cypher.planner.sniffing import KeyDegree, ListLength, Probe
 from cluster_core.cypher.store import Cardinality, GraphStatistics, Index, Of
 from cluster_core.scan.plan import Comparison
 
-__all__ = ["DEFAULT_SELECTIVITY", "LIST_ITEMS", "ROWS_MAX", "Estimates", "key_count", "unique_key"]
+__all__ = [
+    "DEFAULT_SELECTIVITY",
+    "LIST_ITEMS",
+    "ROWS_MAX",
+    "Estimates",
+]
 
 DEFAULT_SELECTIVITY: Final = 0.5
 """The selectivity of a predicate about which nothing is known."""
@@ -26,6 +32,8 @@ _HOPS_MAX: Final = 6
 _WITHOUT_GRAPH_STATS: Final = 1_000.0
 _SHARE_MIN: Final = 0.01
 """Edges written since they were counted may connect other labels."""
+_COUNTED_MIN: Final = 1_000
+"""Fewer relationships have no costly hub, and their counts are soon outdated."""
 
 
 class Estimates:
@@ -34,6 +42,27 @@ class Estimates:
     def __init__(self, graph_stats: GraphStatistics | None, *, cached: bool = False) -> None:
         self.is_cached = cached
         self._graph_stats = graph_stats or GraphStatistics({}, {}, ())
+        self._counts: dict[Hashable, float] = {}
+        self._ends: dict[Hashable, tuple[float, int] | None] = {}
+
+    def _factor(self, probe: Probe) -> float:
+        factors = self._graph_stats.factors
+        return 1.0 if factors is None else factors.setdefault(probe, 1.0)
+
+    def items(self, source: Expression | None) -> float:
+        """Estimate the length of a list."""
+        if isinstance(source, Parameter):
+            return LIST_ITEMS * self._factor(ListLength(source.name, LIST_ITEMS))
+        return len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
+
+    def values(self, compared: Compared) -> float:
+        return self.items(compared.value) if compared.operator == "in" else 1
+
+    def unique_key(self, index: Index, compared: list[Compared]) -> list[Compared]:
+        """For each property of a unique index that applies, the ``=`` or ``IN`` that gives it."""
+        listed = [it for it in compared if it.operator in ("eq", "in")]
+        listed.sort(key=lambda it: (it.operator, self.values(it)))
+        return [next(it for it in listed if it.property == name) for name in index.properties]
 
     def _cardinality(self, of: Of, labels: Iterable[str]) -> Cardinality | None:
         """Return the statistics of the rarest label, or of all elements if none is known."""
@@ -42,9 +71,11 @@ class Estimates:
         return min(found, key=lambda it: it.count) if found else known.get(None)
 
     def count(self, of: Of, labels: Iterable[str] = ()) -> float:
-        if (cached := self._graph_stats.cached) is not None:
-            return max(cached.count(of == "nodes", labels), 1.0)
-        return self._sampled_count(of, labels)
+        if not self.is_cached or (cached := self._graph_stats.cached) is None:
+            return self._sampled_count(of, labels)
+        if (key := (of, *labels)) not in self._counts:
+            self._counts[key] = max(cached.count(of == "nodes", labels), 1.0)
+        return self._counts[key]
 
     def _sampled_count(self, of: Of, labels: Iterable[str]) -> float:
         cardinality = self._cardinality(of, labels)
@@ -56,7 +87,7 @@ class Estimates:
         count = self.count(of, labels)
         if compared.operator in ("eq", "in"):
             each = 1.0 if cardinality is None else cardinality.per_value(compared.property)
-            guess = each * _value_count(compared) / count
+            guess = each * self.values(compared) / count
         else:
             guess = _SELECTIVITIES.get(compared.operator, _RANGE_SELECTIVITY)
         literal = value.value if isinstance(value, Constant) else None
@@ -100,10 +131,10 @@ class Estimates:
         """Return the share of a link's ends that have ``labels``, and the nodes they are among."""
         if (cached := self._graph_stats.cached) is None:
             return None
-        sources = (
-            (True, False) if link.direction == "both" else ((link.direction == "out") == is_left,)
-        )
-        return cached.ends.share(link.types, sources, labels)
+        if (key := (link.types, _sources(link, is_left), tuple(labels))) not in self._ends:
+            is_used = self.is_cached or self.relationships(link) >= _COUNTED_MIN
+            self._ends[key] = cached.ends.share(*key) if is_used else None
+        return self._ends[key]
 
     def label_selectivity(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
         """Estimate the fraction of a link's left or right ends that have ``labels``.
@@ -115,11 +146,14 @@ class Estimates:
             return max(counted[0], _SHARE_MIN)
         return min(math.sqrt(self.count("nodes", labels) / self.count("nodes")), 1.0)
 
-    def ends(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
-        """Estimate over how many nodes a link is spread if that end has ``labels``."""
+    def end_nodes(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
+        """Estimate the nodes with ``labels`` that can be at one end of a link."""
         counted = self._counted_ends(link, is_left, labels)
-        nodes = self.count("nodes", labels) if labels or counted is None else max(counted[1], 1)
-        return nodes / self.label_selectivity(link, is_left, labels)
+        return self.count("nodes", labels) if labels or counted is None else max(counted[1], 1)
+
+    def _degree(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
+        ends = self.relationships(link) * self.label_selectivity(link, is_left, labels)
+        return ends / self.end_nodes(link, is_left, labels)
 
     def relationships(self, link: Link) -> float:
         kinds = [(name,) for name in link.types] if link.types else [()]
@@ -128,34 +162,61 @@ class Estimates:
 
     def fan_out(self, link: Link, is_left: bool, labels: Iterable[str]) -> float:
         """Estimate the relationships, or trails, that start at one node with ``labels``."""
-        first = self.relationships(link) / self.ends(link, is_left, labels)
+        return self.walks(link, is_left, labels, ())[0]
+
+    def walks(
+        self, link: Link, is_left: bool, near: Iterable[str], far: Iterable[str]
+    ) -> tuple[float, float]:
+        """Return :meth:`fan_out`, and the share of it that ends at the labels ``far``.
+
+        A variable-length link is estimated level by level, so a hierarchy ends where it does. No
+        level counts for more than all relationships.
+        """
+        count, share = self.relationships(link), self.label_selectivity(link, not is_left, far)
+        first = self._degree(link, is_left, near)
         if link.length is None:
-            return first
-        least, most = link.length
-        among = self._counted_ends(link, is_left, ())
-        further = self.relationships(link) / (self.count("nodes") if among is None else among[1])
-        lengths = range(
-            min(least, _HOPS_MAX), min(_HOPS_MAX if most is None else most, _HOPS_MAX) + 1
-        )
-        return sum(first * further ** (length - 1) if length else 1.0 for length in lengths)
+            return first, share
+        among, cached = self._counted_ends(link, is_left, ()), self._graph_stats.cached
+        further = count / (self.count("nodes") if among is None else among[1])
+        least, most = (_HOPS_MAX if hops is None else min(hops, _HOPS_MAX) for hops in link.length)
+        levels = [(further, share)] * most
+        if cached is not None and among is not None and link.body is None:
+            counted = cached.ends.levels(link.types, _sources(link, is_left), near, far)
+            levels = list(islice(counted, most)) or levels
+        walks, total, matching = 1.0, float(least == 0), share * (least == 0)
+        for length, (growth, level_share) in enumerate(levels, 1):
+            walks = min(walks * growth if length > 1 else first, count)
+            total += walks
+            matching += walks * level_share * (length >= least)
+        return total, max(matching / (total or 1), _SHARE_MIN)
+
+    def skew(self, link: Link, is_left: bool, near: Facts, far: Facts) -> float:
+        """Estimate how many times the average degree the node has that ``near`` names by a key."""
+        labels, count = tuple(near.labels), self.relationships(link)
+        for compared in near.compared if count >= _COUNTED_MIN else ():
+            if compared.operator != "eq" or not isinstance(
+                value := compared.value, Parameter | Constant
+            ):
+                continue
+            if self.selectivity("nodes", labels, compared) * self.count("nodes", labels) >= 2:
+                continue
+            if self.is_cached and self._graph_stats.cached is not None:
+                given = (value.name, None) if isinstance(value, Parameter) else (None, value.value)
+                lists, average = (
+                    (link.types, _sources(link, is_left)),
+                    self._degree(link, is_left, labels),
+                )
+                return self._factor(KeyDegree(labels, compared.property, *given, *lists, average))
+            is_unknown = link.types and self._counted_ends(link, is_left, labels) is None
+            if is_unknown and self.count("nodes", far.labels) <= 1:
+                # Starting at an empty label risks nothing, so assume the worst of this end.
+                return 1 / self.label_selectivity(link, is_left, labels)
+        return 1.0
 
 
-def unique_key(index: Index, compared: list[Compared]) -> list[Compared]:
-    """For each property of a unique index that applies, the ``=`` or ``IN`` that gives it."""
-    listed = [it for it in compared if it.operator in ("eq", "in")]
-    listed.sort(key=lambda it: (it.operator, _value_count(it)))
-    return [next(it for it in listed if it.property == name) for name in index.properties]
-
-
-def key_count(key: list[Compared]) -> int:
-    """Estimate how many keys a lookup of ``key`` reads."""
-    return math.prod(map(_value_count, key))
-
-
-def _value_count(compared: Compared) -> int:
-    if compared.operator != "in":
-        return 1
-    return len(compared.value.items) if isinstance(compared.value, ListOf) else LIST_ITEMS
+def _sources(link: Link, is_left: bool) -> tuple[bool, ...]:
+    """For each direction of a link, True if that end is the source."""
+    return (True, False) if link.direction == "both" else ((link.direction == "out") == is_left,)
 
 
 def _is_plain(literal: object, compared: Compared) -> bool:

@@ -24,6 +24,9 @@ __all__ = ["Follow", "Move", "best_order"]
 
 
 _FIRST_MOVES_MAX: Final = 4
+_PRODUCTS_MAX: Final = 4
+"""Of the Cartesian products that could be the next move, only the smallest are priced."""
+_RARE_SHARE: Final = 0.25
 
 
 class Follow(NamedTuple):
@@ -86,6 +89,9 @@ class _Optimizer:
         self.declares = pattern.graph.declares
         self.links = {link.slot: link for link in pattern.links}
         self.selectivities = self.access.selectivities
+        self.walks: dict[tuple[int, bool], tuple[float, float, float]] = {}
+        self.products: list[tuple[int, set[int]]] = []
+        """The slots that no condition joins with others and what they bind, fewest rows first."""
         self.conditions_on: dict[int, list[Condition]] = {}
         for condition in pattern.conditions:
             for slot in sorted(condition.needs):
@@ -94,6 +100,12 @@ class _Optimizer:
     def best(self, rows: float) -> list[Move]:
         unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
         first = sorted(self._moves(unbound, self.pattern.links, rows), key=self._greedy_score)
+        joined = set().union(*(it.needs for it in self.pattern.conditions if len(it.needs) > 1))
+        self.products = [
+            (move.what.slot, move.binds)
+            for move in sorted(first, key=lambda move: move.rows)
+            if isinstance(move.what, Find) and joined.isdisjoint(move.binds)
+        ]
         if self.anchor is not None:
             first = [it for it in first if type(it.what) is Find and it.what.slot == self.anchor]
         first = [it for it in first if self._is_hinted(it)] or first
@@ -112,10 +124,10 @@ class _Optimizer:
         return order
 
     def _moves(self, unbound: set[int], links: list[Link], rows: float) -> list[Move]:
-        nodes = [node for node in self.pattern.graph.nodes if node in unbound]
-        moves = [
-            move for link in links if not link.shortest for move in self._along(link, unbound, rows)
-        ]
+        large = {*[slot for slot, binds in self.products if binds <= unbound][_PRODUCTS_MAX:]}
+        nodes = [node for node in self.pattern.graph.nodes if node in unbound and node not in large]
+        simple = (link for link in links if not link.shortest and link.slot not in large)
+        moves = [move for link in simple for move in self._along(link, unbound, rows)]
         # Knowing its end does not shorten a variable-length expansion; it repeats for each end.
         ahead = {
             node
@@ -141,14 +153,33 @@ class _Optimizer:
         elif link.length is None and self.access.can_find(link, unbound):
             yield self._find(link.slot, link, unbound, rows)
 
+    def _walks(self, link: Link, backwards: bool) -> tuple[float, float, float]:
+        """Return the fan-out of a link, and the shares of it that end at the labels of the far
+        node, and at one such node."""
+        if (key := (link.slot, backwards)) not in self.walks:
+            near, far = (link.right, link.left) if backwards else (link.left, link.right)
+            estimates, facts, labels = self.estimates, self.pattern.facts, self.access.labels(far)
+            fan_out, share = estimates.walks(link, not backwards, self.access.labels(near), labels)
+            if facts[near].compared and (share < _RARE_SHARE or self._has_rival(near)):
+                fan_out *= estimates.skew(link, not backwards, facts[near], facts[far])
+            self.walks[key] = fan_out, share, share / estimates.end_nodes(link, backwards, labels)
+        return self.walks[key]
+
+    def _has_rival(self, start: int) -> bool:
+        """Return True if another element is known or searched for, and may be a better start."""
+        others = (facts for slot, facts in self.pattern.facts.items() if slot != start)
+        is_searched = any(facts.compared or facts.identified for facts in others)
+        return is_searched or not self.declares.issuperset(self.pattern.graph.nodes)
+
     def _follow(self, link: Link, backwards: bool, unbound: set[int], rows: float) -> Move:
-        near, far = (link.right, link.left) if backwards else (link.left, link.right)
-        walked = rows * self.estimates.fan_out(link, not backwards, self.access.labels(near))
+        far = link.left if backwards else link.right
+        fan_out, _, to_one_node = self._walks(link, backwards)
+        walked = rows * fan_out
         cost, found = rows * self.costs.node + walked * self.costs.row, walked
         if link.length is not None:
             cost += walked * self.costs.node
         if far not in unbound:
-            found /= self.estimates.ends(link, backwards, self.access.labels(far))
+            found *= to_one_node
             cost = cost if link.length else rows * self.costs.look_up
         return self._move(Follow(link, backwards), {link.slot, far} & unbound, unbound, cost, found)
 
@@ -175,8 +206,7 @@ class _Optimizer:
             if slot in arrived and slot in self.conditions_on:
                 cost += found * self.costs.record
                 if slot not in self.links and (link := what.link) is not None:
-                    labels = self.access.labels(slot)
-                    rows *= self.estimates.label_selectivity(link, slot == link.left, labels)
+                    rows *= self._walks(link, slot == link.left)[1]
             for condition in self.conditions_on.get(slot, ()):
                 if condition not in counted and condition.needs & unbound <= binds:
                     counted.add(condition)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final
 
@@ -39,6 +40,7 @@ from cluster_core.cypher.planner.projections import (
     plan_filter,
     plan_projection,
 )
+from cluster_core.cypher.planner.sniffing import PlanVariants, Probe
 from cluster_core.cypher.planner.subplans import UNBOUNDED, subplan_of
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
 from cluster_core.cypher.runtime.cached.fragments import Scatter
@@ -52,7 +54,7 @@ from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransact
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.store import GraphStatistics
 
-__all__ = ["Plan", "plan_fragment", "plan_statement"]
+__all__ = ["Plan", "plan_fragment", "plan_statement", "with_variants"]
 
 _SHORT_MAP_KEYS: Final = 64
 _FILE_ROWS: Final = 1_000
@@ -74,6 +76,7 @@ class Plan:
     """The further cost if a ``LIMIT`` is never reached."""
     savings: dict[int, float] = field(default_factory=dict)
     """What the cache would save each reading phase after a write (``phases.py``)."""
+    variants: PlanVariants[Plan] | None = None
 
     @property
     def is_distributed(self) -> bool:
@@ -116,6 +119,17 @@ def plan_statement(
     return Plan(
         builder.operators, statement.width, cost, properties, statement.spared_cost, savings
     )
+
+
+def with_variants(
+    plan: Callable[[GraphStatistics | None], Plan], stats: GraphStatistics | None
+) -> Plan:
+    """Plan for average parameters, and note which averages were assumed."""
+    if stats is None:
+        return plan(None)
+    assumed: dict[Probe, float] = {}
+    average = plan(stats._replace(factors=assumed))
+    return replace(average, variants=PlanVariants(stats, assumed, plan)) if assumed else average
 
 
 def plan_fragment(
@@ -261,7 +275,8 @@ def _unwind(source: Expression, slot: int, builder: PlanBuilder) -> None:
         evaluator = evaluators.Range(evaluator_of(ListOf(source.arguments), builder))
     else:
         evaluator = evaluator_of(source, builder)
-    builder.rows *= len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
+    estimates = Estimates(None) if builder.statement.writes else builder.statement.estimates
+    builder.rows *= estimates.items(source)  # batches of writes have one plan for all sizes
     details = builder.statement.formatter.of(source)
     builder.add("Unwind", details, partial(rows.Unwind, evaluator, slot), binds=[slot])
 

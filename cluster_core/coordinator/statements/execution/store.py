@@ -200,7 +200,8 @@ class SnapshotStore:
     async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
         sampler = self._context.sampler
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
-        return GraphStatistics(nodes, edges, self._schema.ready([*labels, *types]))
+        indexes = self._schema.ready([*labels, *types])
+        return GraphStatistics(nodes, edges, indexes, self.cache_statistics() if types else None)
 
     def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
         return self._schema.ready(labels)

@@ -1,0 +1,86 @@
+"""Parameter-sensitive plans: variants of a plan for values that are far from the average.
+
+The first plan assumes averages, and lists them as *probes*. Each run measures these in a few
+microseconds, as factors that are rounded to a power of ``_STEP``, and takes the variant for them.
+A plan that was made for a leaf or a short list is therefore never used for a hub or a long one.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from functools import partial
+from typing import Final, Generic, NamedTuple, TypeVar
+
+from cluster_core.cypher.store import GraphStatistics
+from cluster_core.cypher.values import Datum
+
+__all__ = ["KeyDegree", "ListLength", "PlanVariants", "Probe"]
+
+P = TypeVar("P")
+
+_STEP: Final = 8
+_DEGREE_MIN: Final = 128
+"""Smaller degrees cost too little to deserve a plan of their own."""
+_VARIANTS_MAX: Final = 8
+_PROBES_MAX: Final = 6
+
+
+class ListLength(NamedTuple):
+    parameter: str
+    expected: float
+
+    def measure(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int | None:
+        items = parameters.get(self.parameter)
+        return len(items) if type(items) is list else None
+
+
+class KeyDegree(NamedTuple):
+    """The number of some relationships of the node whose ``key`` is a parameter or a constant."""
+
+    labels: tuple[str, ...]
+    key: str
+    parameter: str | None
+    constant: Datum
+    types: tuple[str, ...] | None
+    sources: tuple[bool, ...]
+    expected: float
+
+    def measure(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int | None:
+        assert stats.cached is not None
+        value = self.constant if self.parameter is None else parameters.get(self.parameter)
+        degree = stats.cached.degree(self.labels, self.key, value, self.types, self.sources)
+        return degree if max(degree or 0, self.expected) >= _DEGREE_MIN else None
+
+
+Probe = ListLength | KeyDegree
+
+
+class PlanVariants(Generic[P]):
+    """The variants of one plan, which ``plan`` makes from statistics with factors."""
+
+    def __init__(
+        self, stats: GraphStatistics, probes: Iterable[Probe], plan: Callable[[GraphStatistics], P]
+    ) -> None:
+        self._stats = stats
+        self._probes = list(probes)[:_PROBES_MAX]
+        self._plan = plan
+        self._variants: dict[tuple[int, ...], P] = {}
+
+    async def choose(
+        self, parameters: Mapping[str, Datum], run: Callable[[Callable[[], P]], Awaitable[P]]
+    ) -> P | None:
+        """Return None for average values. ``run`` does the planning, perhaps in a thread."""
+        stats, probes = self._stats, self._probes
+        powers = tuple(_power(probe.measure(parameters, stats), probe.expected) for probe in probes)
+        if any(powers) and powers not in self._variants:
+            factors = {probe: _STEP**power for probe, power in zip(probes, powers, strict=True)}
+            plan = await run(partial(self._plan, stats._replace(factors=factors)))
+            if len(self._variants) >= _VARIANTS_MAX:
+                del self._variants[next(iter(self._variants))]
+            self._variants[powers] = plan
+        return self._variants.get(powers)
+
+
+def _power(measured: int | None, expected: float) -> int:
+    return 0 if measured is None else round(math.log(max(measured, 1) / expected, _STEP))
