@@ -1,13 +1,14 @@
 """Cypher query engine: turns the text of a statement into result rows and graph changes.
 
-A statement passes through four stages::
+A statement passes through five stages::
 
-    text -> parser -> syntax tree -> binder -> bound tree -> planner -> plan -> runtime -> rows
+    text -> parser -> binder -> logical plan -> physical planner -> runtime -> rows
 
 - ``parser/`` tokenizes the text and builds the abstract syntax tree.
 - ``binder/`` resolves variables to row slots, infers types and reports semantic errors.
-- ``planner/`` chooses access paths and a join order from cardinality estimation, applies predicate
-  pushdown, and emits a pipeline of operators.
+- ``logical/`` rewrites the bound tree by rules, such as predicate pushdown.
+- ``planner/`` chooses access paths and a join order from cardinality estimation, and emits a
+  pipeline of operators.
 - ``runtime/`` executes the operators on batches of rows, within time and memory limits.
 
 ``engine.py`` is the entry point: it drives the stages and caches prepared statements. The engine

@@ -198,6 +198,11 @@ class Projection(Clause):
         return self.distinct or bool(self.aggregates)
 
     @property
+    def is_map(self) -> bool:
+        """It only computes values for each row."""
+        return self == Projection(self.values)
+
+    @property
     def has_window(self) -> bool:
         return self.skip is not None or self.limit is not None
 

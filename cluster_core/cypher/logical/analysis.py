@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Graph, Nested, NewRelationship
@@ -23,6 +24,7 @@ from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.procedures.signatures import ProceduralAggregate
 
 __all__ = [
+    "DISTANCE_MAX",
     "expressions_of",
     "free_slots",
     "gives_order",
@@ -33,11 +35,15 @@ __all__ = [
     "live_slots",
     "nested_in",
     "operators_of",
+    "pins_rows",
     "references",
     "slots_bound",
     "slots_read",
     "writes",
 ]
+
+DISTANCE_MAX: Final = 32
+"""A rule moves nothing across more operators, which keeps its time linear."""
 
 
 # Structure
@@ -216,11 +222,15 @@ def is_repeatable(query: Query) -> bool:
     return all(map(is_pure, operators_of(query)))
 
 
+def pins_rows(operator: Operator) -> bool:
+    """Return True if rows that are dropped after an operator must not be dropped before it."""
+    return (isinstance(operator, Projection) and operator.has_window) or is_barrier(operator)
+
+
 def is_barrier(operator: Operator) -> bool:
     """Return True if an operator must get exactly the rows that the text gives it.
 
-    It has a write, a procedure, a file, a random function or a guard. ``SKIP`` and ``LIMIT`` are
-    no barriers, as values may cross them: a rule that moves rows must test ``has_window`` too.
+    It has a write, a procedure, a file, a random function or a guard.
     """
     if not _is_relational(operator):
         return True

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Link, Nested
+from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Expression, Labels
 
@@ -52,6 +53,8 @@ class ExplainFormatter:
                 return f"{operator} ({self.of(operand)})"
             case Nested(kind):
                 return f"{kind} {{ … }}"
+            case Prefilter(condition):
+                return f"prefilter({self.of(condition)})"
         return "…"
 
     def all_of(self, expressions: Iterable[Expression], between: str = ", ") -> str:

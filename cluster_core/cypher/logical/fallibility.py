@@ -14,12 +14,19 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.logical.analysis import expressions_of, operators_of
-from cluster_core.cypher.logical.operators import Filter, Match, Operator, Projection, SemiJoin
+from cluster_core.cypher.logical.operators import (
+    Filter,
+    Match,
+    Operator,
+    Prefilter,
+    Projection,
+    SemiJoin,
+)
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot
 from cluster_core.cypher.values import Kind
 
-__all__ = ["COMPARISONS", "can_raise", "operator_can_raise"]
+__all__ = ["COMPARISONS", "can_raise", "is_trivial", "operator_can_raise"]
 
 COMPARISONS: Final = frozenset(
     ("=", "<>", "<", "<=", ">", ">=", "IN", "STARTS WITH", "ENDS WITH", "CONTAINS")
@@ -54,6 +61,16 @@ def operator_can_raise(operator: Operator, info: StatementInfo) -> bool:
     return not _Prover(info).runs(operator)
 
 
+def is_trivial(value: Expression, info: StatementInfo) -> bool:
+    """Return True for a mere lookup, which may be repeated, or evaluated for further rows."""
+    match value:
+        case tree.Property(Slot()) | Call(
+            "elementid" | "labels" | "length" | "nodes" | "relationships" | "type", [Slot()]
+        ):
+            return not can_raise(value, info)
+    return isinstance(value, Slot | tree.Constant | tree.Parameter)
+
+
 @dataclass(slots=True)
 class _Prover:
     info: StatementInfo
@@ -62,6 +79,8 @@ class _Prover:
 
     def gives(self, expression: Expression, wanted: Kind = Kind.ANY) -> bool:
         """Return True if the result is always null or of a ``wanted`` type."""
+        if isinstance(expression, Prefilter):
+            return True
         item = self.items.get(expression.index) if isinstance(expression, Slot) else None
         return (item or kind(expression, self.info)) in wanted and self._is_total(expression)
 

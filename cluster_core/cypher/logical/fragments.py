@@ -102,7 +102,7 @@ def split_of(query: Query, info: StatementInfo) -> Split | None:
 
 
 def _is_by_row(clause: Clause) -> bool:
-    is_blocking = isinstance(clause, Projection) and clause != Projection(clause.values)
+    is_blocking = isinstance(clause, Projection) and not clause.is_map
     return not is_blocking and is_pure(clause)
 
 

@@ -31,12 +31,14 @@ from cluster_core.cypher.binder.bound_tree import (
     Query,
     Unwind,
 )
+from cluster_core.cypher.parser.expressions import Expression
 
 __all__ = [
     "CallSubquery",
     "Filter",
     "Match",
     "Operator",
+    "Prefilter",
     "Projection",
     "Query",
     "SemiJoin",
@@ -44,6 +46,14 @@ __all__ = [
 ]
 
 Operator: TypeAlias = Clause
+
+
+@dataclass(slots=True)
+class Prefilter(Expression):
+    """An early copy of a condition that a later operator tests. It is true where that raises."""
+
+    PARTS = ("condition",)
+    condition: Expression
 
 
 @dataclass(slots=True)

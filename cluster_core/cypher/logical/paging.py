@@ -97,7 +97,7 @@ def _is_ordering(projection: Projection) -> bool:
 
 
 def _only_computes(clause: Clause) -> bool:
-    return isinstance(clause, Projection) and clause == Projection(clause.values)
+    return isinstance(clause, Projection) and clause.is_map
 
 
 def _leader_of(graph: Graph) -> int | None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import takewhile
 
 from cluster_core.cypher.binder.bound_tree import Foreach
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.logical.analysis import (
     expressions_of,
     gives_order,
+    is_barrier,
     nested_in,
     operators_of,
     references,
@@ -16,7 +18,8 @@ from cluster_core.cypher.logical.analysis import (
 )
 from cluster_core.cypher.logical.context import Context, Rule
 from cluster_core.cypher.logical.demand import Demand, demand_at_end
-from cluster_core.cypher.logical.operators import CallSubquery, Operator, Query, SemiJoin
+from cluster_core.cypher.logical.fallibility import can_raise
+from cluster_core.cypher.logical.operators import CallSubquery, Filter, Operator, Query, SemiJoin
 from cluster_core.cypher.logical.paging import stabilize_pages
 from cluster_core.cypher.logical.rules import RULES
 
@@ -27,9 +30,29 @@ def rewrite(query: Query, info: StatementInfo) -> None:
     """Rewrite a statement in place, and bring ``info`` up to date."""
     stabilize_pages(query, info)
     context = Context(info, query, demand_at_end(query), query.writes and len(query.branches) > 1)
+    if info.has_guards:
+        _apply(_isolate_guards, context)
     for rule in RULES.values():
         _apply(rule, context)
     _count_uses(query, info)
+
+
+def _isolate_guards(operators: list[Operator], context: Context) -> list[Operator]:
+    """As in ``MATCH``, a guard in a filter sees only the rows that pass the tests before it."""
+    result: list[Operator] = []
+    for operator in operators:
+        if isinstance(operator, Filter) and is_barrier(operator):
+            conditions = operator.conditions
+            tests = list(
+                takewhile(
+                    lambda test: not can_raise(test, context.info, as_condition=True), conditions
+                )
+            )
+            if tests:
+                result.append(Filter(tests))
+                del conditions[: len(tests)]
+        result.append(operator)
+    return result
 
 
 def _apply(rule: Rule, context: Context) -> None:

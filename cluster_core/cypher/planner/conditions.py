@@ -10,6 +10,7 @@ from typing import Final, Literal, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link, Nested
 from cluster_core.cypher.binder.expressions import conjuncts, has_guard, is_random, slots_of
+from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Call, Expression, Property, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
@@ -44,6 +45,7 @@ _INFALLIBLE: Final = (
     expressions.Unary,
     expressions.IsTyped,
     expressions.Connective,
+    Prefilter,
 )
 
 
@@ -56,8 +58,15 @@ class Condition:
 
     @property
     def may_fail(self) -> bool:
-        """True if it computes something, and so may raise an error for some values."""
-        return not all(map(_is_infallible, self.expression.walk()))
+        """True if it computes something or relies on the type of a property, and so may raise."""
+        if isinstance(self.expression, Prefilter):
+            return False
+        parts = list(self.expression.walk())
+        typed = (operand for part in parts if _needs_types(part) for operand in part.parts())
+        return not all(map(_is_infallible, parts)) or any(
+            isinstance(operand, Property) and slots_of(operand) & self.needs
+            for operand in (self.expression, *typed)
+        )
 
     @property
     def is_simple(self) -> bool:
@@ -66,6 +75,12 @@ class Condition:
         return not self.random and not any(
             isinstance(it, Nested) or slots_of(it) for it in computed
         )
+
+
+def _needs_types(part: Expression) -> bool:
+    if isinstance(part, expressions.Unary):
+        return not part.operator.endswith("NULL")
+    return isinstance(part, Property | expressions.Connective)
 
 
 def _is_infallible(part: Expression) -> bool:
@@ -147,10 +162,12 @@ class Pattern:
 
     def add(self, expression: Expression) -> Condition:
         needs = slots_of(expression) & self.graph.declares
-        condition = Condition(expression, needs, is_random(expression))
+        tested = expression.condition if isinstance(expression, Prefilter) else expression
+        condition = Condition(tested, needs, is_random(expression))
         self.conditions.append(condition)
         if not condition.random:
             self._learn(condition)
+        condition.expression = expression
         return condition
 
     def _learn_regions(self, condition: Condition) -> None:
@@ -248,6 +265,10 @@ class Pattern:
 
     def _moved_into_link(self, expression: Expression) -> bool:
         """Push ``all(r IN relationships(p) WHERE …)`` into the variable-length expansion."""
+        match expression:
+            case Prefilter(expressions.Quantifier("all" | "none" as name, _, _, test) as loop):
+                test = test if name == "all" else expressions.Unary("NOT", test)
+                expression = replace(loop, name="all", condition=Prefilter(test))
         if not isinstance(expression, expressions.Quantifier) or expression.name not in (
             "all",
             "none",

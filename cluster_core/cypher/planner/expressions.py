@@ -11,6 +11,7 @@ from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.logical.demand import measured_slot
+from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
@@ -49,6 +50,8 @@ def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
     match expression:
         case Nested():
             return builder.statement.nested(expression, builder)
+        case Prefilter(condition):
+            return evaluators.Tolerant(evaluator_of(condition, builder))
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():
             return _loop(expression, builder)
         case expressions.Case(subject) if subject is not None:

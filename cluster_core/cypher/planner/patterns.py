@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from cluster_core.cypher.binder.bound_tree import Graph, Link, NamedPath
 from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
 from cluster_core.cypher.logical.analysis import is_volatile
+from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.logical.paging import is_one_element
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
@@ -323,7 +324,8 @@ class _GraphPlanner:
         if find.identified is not None:
             it = find.identified
             cids = evaluator_of(it.value, builder)
-            stage = partial(scans.ByCid, slot, find.of, cids, it.several, it.by_id)
+            is_prefilter = isinstance(it.condition.expression, Prefilter)
+            stage = partial(scans.ByCid, slot, find.of, cids, it.several, it.by_id, is_prefilter)
             builder.add(
                 f"{noun}ByCid", self.formatter.of(it.condition.expression), stage, binds=[slot]
             )

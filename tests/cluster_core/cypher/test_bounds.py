@@ -43,7 +43,7 @@ async def node(request: pytest.FixtureRequest) -> AsyncIterator[KotobaCluster]:
         "MATCH (a {i: 1})--()--()--()--()--()--()--()--()--(b) RETURN count(*)",
         "WITH range(1, 999) AS l RETURN any(a IN l WHERE any(b IN l WHERE any(c IN l WHERE c<0)))",
         "WITH range(1, 3000) AS l RETURN reduce(s = 0, a IN l | reduce(t = s, b IN l | t + b))",
-        f"WITH range(1, 30000) AS l {ENDLESS} WITH l WHERE l <> l RETURN 1",
+        f"WITH range(1, 30000) AS l {ENDLESS} WITH * WHERE l <> l OR i < 0 RETURN 1",
     ],
 )
 async def test_an_endless_statement_yields_the_event_loop_and_times_out(

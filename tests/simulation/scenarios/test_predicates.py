@@ -61,7 +61,9 @@ def test_reads_are_locked_at_once_if_a_round_would_examine_too_many_edges(monkey
 
         async def begin(cluster):
             transaction = cluster.begin_cypher(timeout_ms=60_000)
-            await transaction.run("MATCH (v {n: 0}) WITH v MATCH (v)-[:LOOP]->() RETURN count(*)")
+            await transaction.run(
+                "MATCH (v {n: 0}) UNWIND [1] AS unfused MATCH (v)-[:LOOP]->() RETURN count(*)"
+            )
             await transaction.run("CREATE (:Total)")
             return transaction
 

@@ -33,7 +33,7 @@ from tests.simulation.schedules.column_cache import cached, stored_or_cached
 from tests.simulation.schedules.steps import execute, settle
 
 _HELD_S: Final = 0.1
-_LIKED: Final = "MATCH (p:Person) WITH p MATCH (p)-[l:LIKES]->(m)"
+_LIKED: Final = "MATCH (p:Person) UNWIND [1] AS unfused MATCH (p)-[l:LIKES]->(m)"
 
 
 @contextmanager
@@ -86,7 +86,11 @@ async def _change_what_was_read(world: World, limit: tuple[object, str] | None) 
         (f"{_LIKED} WHERE l.n + 1 > 1", UpdateEdge(like, {"n": 1}, person), 1),
         (_LIKED, CreateEdge("LIKES", person, other), 2),
         (f"{_LIKED} WITH m", DeleteEdge(like, person), 1),
-        ("MATCH (p:Person) WITH p MATCH (p)<--()", CreateEdge("NEW", other, person), 1),
+        (
+            "MATCH (p:Person) UNWIND [1] AS unfused MATCH (p)<--()",
+            CreateEdge("NEW", other, person),
+            1,
+        ),
         ("MATCH (p:Person) WHERE p.n > 4", UpdateNode(person, {"n": 5}), 1),
         ("MATCH (p:Person) WHERE p.n > 3", UpdateNode(person, {"n": 0}), 0),
         ("MATCH (p:Person) WHERE p.n = 7", CreateNode(("Person",), {"n": 7}), 1),

@@ -155,7 +155,8 @@ async def gather_in_the_background(world: World) -> None:
             node, "MATCH (v:V)<-[e]-() WHERE v.n < 6 SET v.m = -1, e.m = -1 RETURN count(*)"
         )
         for match in ("(it:V)", "()-[it:NEXT]->()"):
-            await cached(node, f"OPTIONAL MATCH {match} WITH it WHERE it.n >= 18 RETURN it.m")
+            few = "WITH it WHERE coalesce(it.n, 0) >= 18"
+            await cached(node, f"OPTIONAL MATCH {match} {few} RETURN it.m")
             await cached(node, "MATCH (v) RETURN count(v)")  # the next read starts the work
             await world.until(cache._deriving.done, 5, "the column is complete")
             sent = traffic_of(world).gathered_rows
@@ -167,7 +168,7 @@ async def gather_in_the_background(world: World) -> None:
 async def change_what_pieces_read(world: World) -> None:
     """Another write commits between a transaction's fragment and its own write."""
     node = await _ring(world)
-    hop = "MATCH (v:V {n: 5}) WITH v MATCH (v)-[e:NEXT]->(w) RETURN e.n + w.n"
+    hop = "MATCH (v:V {n: 5}) UNWIND [1] AS unfused MATCH (v)-[e:NEXT]->(w) RETURN e.n + w.n"
     writes = (
         "MATCH (w:V {n: 6}) SET w.n = -6",
         "MATCH (:V {n: 5})-[e]->() SET e.n = -6",

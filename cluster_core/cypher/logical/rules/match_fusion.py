@@ -1,4 +1,7 @@
-"""Fusion of consecutive ``MATCH`` clauses, so that the optimizer can start in any of them."""
+"""Fusion of consecutive ``MATCH`` clauses, so that the optimizer can start in any of them.
+
+Lookups between the two, and filters that the first has prefilters of, move after the fused pattern.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +9,10 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match
 from cluster_core.cypher.binder.expressions import slots_of
-from cluster_core.cypher.logical.analysis import is_barrier
+from cluster_core.cypher.logical.analysis import DISTANCE_MAX, is_barrier, slots_bound, slots_read
 from cluster_core.cypher.logical.context import Context
-from cluster_core.cypher.logical.operators import Operator
+from cluster_core.cypher.logical.fallibility import is_trivial
+from cluster_core.cypher.logical.operators import Filter, Operator, Prefilter, Projection
 
 __all__ = ["fuse_matches"]
 
@@ -19,15 +23,34 @@ _CONDITIONS_MAX: Final = 30
 
 def fuse_matches(operators: list[Operator], context: Context) -> list[Operator]:
     result: list[Operator] = []
+    latest: Match | None = None
+    between: list[Operator] = []
     for operator in operators:
-        match result[-1:], operator:
-            case [Match(first, optional=False)], Match(second, optional=False) if _fit(
-                first, second
-            ):
-                result[-1] = Match(_union(first, second))
-            case _:
-                result.append(operator)
+        if not isinstance(operator, Match) or operator.optional:
+            between.append(operator)
+        elif (
+            latest is not None
+            and len(between) < DISTANCE_MAX
+            and _fit(latest.graph, operator.graph)
+            and all(_may_follow(other, latest.graph, operator, context) for other in between)
+        ):
+            latest.graph = _union(latest.graph, operator.graph)
+            continue
+        else:
+            latest, between = operator, []
+        result.append(operator)
     return result
+
+
+def _may_follow(operator: Operator, first: Graph, second: Match, context: Context) -> bool:
+    if isinstance(operator, Filter):
+        return all(Prefilter(condition) in first.conditions for condition in operator.conditions)
+    return (
+        isinstance(operator, Projection)
+        and operator.is_map
+        and all(is_trivial(value, context.info) for _, value in operator.values)
+        and slots_bound(operator).isdisjoint(slots_read(second))
+    )
 
 
 def _fit(first: Graph, second: Graph) -> bool:
@@ -44,11 +67,13 @@ def _fit(first: Graph, second: Graph) -> bool:
 
 
 def _union(first: Graph, second: Graph) -> Graph:
+    copies = list(map(Prefilter, second.conditions))
     return Graph(
         list(dict.fromkeys(first.nodes + second.nodes)),
         first.links + second.links,
         first.paths + second.paths,
-        first.conditions + second.conditions,
+        [condition for condition in first.conditions if condition not in copies]
+        + second.conditions,
         first.declares | second.declares,
         hints=first.hints + second.hints,
     )

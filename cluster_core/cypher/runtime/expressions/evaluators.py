@@ -24,6 +24,7 @@ from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime import vectors
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import (
+    BATCH,
     BULKY,
     PAUSE_AFTER,
     READ_WORK,
@@ -34,12 +35,20 @@ from cluster_core.cypher.runtime.context import (
 from cluster_core.cypher.runtime.expressions.closures import ERROR_WORK, Closure
 from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
-from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector
+from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
 from cluster_core.cypher.values import Datum, Element, NotLoaded
 
 KERNEL_ROWS_MIN: Final = 64
 """For fewer rows of Python objects, a closure is faster than array kernels."""
 _LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
+
+
+def verdict_of(outcome: Datum) -> Datum:
+    """Return the truth of a condition's outcome, or else its error."""
+    try:
+        return outcome if isinstance(outcome, (bool, CypherError)) else truth(outcome)
+    except CypherError as error:
+        return error.detached()
 
 
 class Evaluator(ABC):
@@ -74,16 +83,11 @@ class Evaluator(ABC):
 
     async def verdicts(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         """Like :meth:`truths`, with the error of each row that fails. A guard's is raised."""
-        verdicts = list(await self.outcomes(run, rows))
-        for index, outcome in enumerate(verdicts):
+        outcomes = await self.outcomes(run, rows)
+        for outcome in outcomes:
             if isinstance(outcome, ValidationFailed):
                 raise outcome.detached()
-            if not isinstance(outcome, (bool, CypherError)):
-                try:
-                    verdicts[index] = truth(outcome)
-                except CypherError as error:
-                    verdicts[index] = error.detached()
-        return verdicts
+        return list(map(verdict_of, outcomes))
 
     async def filter(self, run: ExecutionContext, rows: Rows) -> Rows:
         truths = await self.column(run, rows)
@@ -98,6 +102,26 @@ class BatchEvaluator(Evaluator):
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         return (await self.vector(run, RowBatch(rows))).values() if rows else []
+
+
+@dataclass(frozen=True, slots=True)
+class Tolerant(BatchEvaluator):
+    """A condition that is true for the rows for which it fails, and false instead of null."""
+
+    condition: Evaluator
+
+    @property
+    def is_vectorized(self) -> bool:
+        return self.condition.is_vectorized
+
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        try:
+            return Numbers(truths(await self.condition.vector(run, batch))[0])
+        except CypherError:
+            verdicts = []
+            for part in batch.slices(BATCH):
+                verdicts += await self.condition.verdicts(run, part.rows())
+            return Objects(list(map(bool, verdicts)))
 
 
 @dataclass(frozen=True, slots=True)

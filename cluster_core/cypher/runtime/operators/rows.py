@@ -13,11 +13,11 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, Rows
-from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, verdict_of
 from cluster_core.cypher.runtime.expressions.kernels.lists import chunk_rows, lists_of
 from cluster_core.cypher.runtime.grouping import Grouper
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage, OuterRows, Stage
-from cluster_core.cypher.runtime.vectors import Objects, Scalar, Vector, truths
+from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
 from cluster_core.cypher.values import Datum, kind_of
 
 _GROWTH: Final = 8
@@ -81,11 +81,12 @@ class PatternFilter(BatchStage):
     async def _outcomes(self, condition: Evaluator, batch: Batch) -> Vector:
         """Evaluate ``condition``. Where it fails it is true, and the row gets the error."""
         try:
-            return await condition.vector(self.run, batch)
+            return Numbers(truths(await condition.vector(self.run, batch))[0])
         except CypherError:
             outcomes = []
             for part in batch.slices(BATCH):
                 outcomes += await condition.outcomes(self.run, part.rows())
+        outcomes = list(map(verdict_of, outcomes))
         failed = np.array([isinstance(it, CypherError) for it in outcomes]).nonzero()[0].tolist()
         errors = batch.column(self.error_slot).values().copy()
         for index in failed:

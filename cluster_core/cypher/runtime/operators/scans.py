@@ -299,10 +299,23 @@ class ByCid(Stage):
     cids: Evaluator
     several: bool
     by_id: bool
+    is_prefilter: bool = False
+    """A row whose key fails gets every element, and a later filter raises the error."""
 
     async def feed(self, rows: Rows) -> Batches:
         store = self.run.store
-        wanted = [await self._keys(it) for it in await self.cids.column(self.run, rows)]
+        try:
+            wanted = [await self._keys(it) for it in await self.cids.column(self.run, rows)]
+        except CypherError:
+            if not self.is_prefilter:
+                raise
+            for row in rows:
+                async with aclosing(
+                    self.feed([row]) if len(rows) > 1 else self._all(row)
+                ) as outputs:
+                    async for output in outputs:
+                        yield output
+            return
         keys = dict.fromkeys(key for each in wanted for key in each)
         found: dict[Digest | int, list[Element]] = {}
         if digests := [key for key in keys if isinstance(key, bytes)]:
@@ -316,6 +329,12 @@ class ByCid(Stage):
         )
         for batch in paired(self.slot, zip(rows, matches, strict=True)):
             yield batch
+
+    async def _all(self, row: Row) -> Batches:
+        async with aclosing(self.run.store.scan(Search(self.of, (), None))) as pages:
+            async for page in pages:
+                for batch in paired(self.slot, [(row, page)]):
+                    yield batch
 
     async def _keys(self, value: Datum) -> dict[Digest | int, None]:
         values = value if self.several and type(value) is list else (value,)

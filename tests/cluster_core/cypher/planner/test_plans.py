@@ -9,6 +9,7 @@ import pytest_asyncio
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
+from tests.cluster_core.cypher.logical.rule_switch import without_rules
 from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -100,7 +101,8 @@ async def test_the_plan_reads_a_small_part_of_the_graph(
 async def test_reordering_reads_a_hundredth_of_the_written_order(node: KotobaCluster) -> None:
     rest = "(p)-[:T*0..2]->()-[:IN]->(:Club {id: 1}) RETURN p.id"
     chosen = await node.execute_cypher(f"MATCH (p:Person) MATCH {rest}")
-    written = await node.execute_cypher(f"MATCH (p:Person) WITH p MATCH {rest}")
+    with without_rules("match_fusion"):
+        written = await node.execute_cypher(f"MATCH (p:Person) MATCH {rest}")
     assert chosen.rows == written.rows == [[-1]]
     assert 100 * chosen.scanned < written.scanned
 

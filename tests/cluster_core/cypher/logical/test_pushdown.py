@@ -1,0 +1,191 @@
+"""Tests that pushdown and late projection save rows, and change no answer, order or error."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.logical.rules import RULES
+from tests.cluster_core.cypher.logical.rule_switch import without_rules
+from tests.cluster_core.cypher.town import STORAGES, plan_of, resample, rows_of
+from tests.cluster_core.single_node import single_node
+
+pytestmark = [
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.usefixtures("patient_statements"),
+]
+
+RING = 60
+MIXED = """
+CREATE (a:M {k: 1, v: 1, flag: true}), (b:M {k: 2, v: 1.0, flag: false}), (c:M {k: 3, flag: true}),
+       (d:M {k: 4, v: 2}), (:M {k: 0, v: 'text', flag: 'text'}),
+       (a)-[:R {w: 1}]->(b), (b)-[:R {w: 2}]->(c), (a)-[:R {w: 3}]->(c), (c)-[:R {w: 0}]->(d)
+"""
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=STORAGES)
+async def node(request):
+    async with single_node(
+        ClusterConfig(partition_count=1, storage=STORAGES[request.param])
+    ) as node:
+        await rows_of(node, "CREATE CONSTRAINT FOR (n:N) REQUIRE n.id IS UNIQUE")
+        await rows_of(node, "UNWIND range(0, $n - 1) AS i CREATE (:N {id: i})", n=RING)
+        ring = "MATCH (a:N), (b:N {id: (a.id + 1) % $n}) CREATE (a)-[:T {w: a.id}]->(b)"
+        await rows_of(node, ring, n=RING)
+        await rows_of(node, MIXED)
+        await resample(node)
+        yield node
+
+
+async def most_rows(node, statement, operator=""):
+    steps = await plan_of(node, f"PROFILE {statement}", id=7)
+    return max(step.rows for step in steps if step.name.startswith(operator))
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "MATCH (a:N)--()--(c) WITH a AS x, c WHERE x.id = $id RETURN c.id",
+        "MATCH (a:N)--(b) WITH DISTINCT a.id AS id, b ORDER BY b.id WHERE id = $id + 1 RETURN b.id",
+        "MATCH (a:N) OPTIONAL MATCH (a)-->(b) WITH a, count(b) AS n WHERE a.id = $id RETURN n",
+        "MATCH (a:N) OPTIONAL MATCH (a)-->(b:N) WITH * WHERE b.id = $id RETURN a.id",
+        "MATCH (a:N) UNWIND [1, 2] AS i WITH * WHERE a.id = toInteger($id) RETURN i",
+        "UNWIND [{id: 1}, {id: 2}] AS row MATCH (a:N) WITH * WHERE a.id = row.id RETURN a.id",
+        "MATCH (a:N {id: $id}), (b:N) WITH * WHERE id(b) = id(a) RETURN b.id",
+        "MATCH (a:N) WITH a, a.id AS id MATCH (a)-->(:N {id: $id}) RETURN id",
+        "CALL () { MATCH (a:N) RETURN a UNION MATCH (a:N)-->() RETURN a }"
+        " WITH a WHERE a.id = $id RETURN a.id",
+        "MATCH (a:N) CALL (a) { MATCH (a)--(b) RETURN count(b) > 1 AS ok }"
+        " WITH * WHERE a.id = $id AND ok = true RETURN a.id",
+        "RETURN COUNT { MATCH (a:N)-->(b) WITH * WHERE a.id = $id }",
+        "MATCH p = (:N {id: 0})-[*]->() WITH relationships(p) AS steps"
+        " WHERE all(r IN steps WHERE r.w < 3) RETURN count(*)",
+        "MATCH (:N {id: 0})-[rs*]->() WITH * WHERE none(r IN rs WHERE r.w = 1 + 2) RETURN count(*)",
+        "MATCH (a:N) WITH * WHERE a.id = $id AND apoc.util.validatePredicate(a.id < 0, 'no', [])"
+        " SET a.seen = true RETURN a.id",
+    ],
+)
+async def test_a_late_condition_reads_only_its_rows(node, statement):
+    with without_rules(*RULES):
+        expected = await rows_of(node, statement, id=7)
+        assert await most_rows(node, statement) >= RING
+    assert sorted(await rows_of(node, statement, id=7)) == sorted(expected) != []
+    assert await most_rows(node, statement) <= 4
+
+
+async def test_values_are_computed_only_for_the_rows_within_a_limit(node):
+    statement = "MATCH (a:N) RETURN [(a)-->(b) | b.id] ORDER BY -a.id LIMIT 2"
+    assert await rows_of(node, statement) == [[[0]], [[RING - 1]]]
+    assert await most_rows(node, statement, "Expand") == 2
+
+
+@pytest.mark.parametrize(
+    ("clauses", "count"),
+    [
+        ("MATCH (a:M)-->() WITH a WHERE a.flag", 3),
+        ("MATCH (a:M) UNWIND range(1, a.k) AS i WITH a WHERE 4 / a.k = 2", 2),
+        ("MATCH (a:M) WITH a WHERE a.v > 0 MATCH (a)-->() WHERE a.flag", 2),
+        ("MATCH (:M {k: 1})-[s*]->({k: 2}) WITH s WHERE all(r IN s WHERE 1 / r.w = 1)", 1),
+        ("UNWIND [1, 2] AS i MATCH (a:Absent) WITH * WHERE elementId(a) = [i][0].id", 0),
+        ("MATCH p = shortestPath((:M {k: 1})-[*]->(:M {k: 3})) WITH p WHERE length(p) > 1", 0),
+        ("CREATE (a:Gone) DELETE a WITH a UNWIND [] AS i WITH a WHERE a.k = 1", 0),
+    ],
+)
+async def test_a_condition_has_no_effect_on_rows_that_never_reach_it(node, clauses, count):
+    assert await rows_of(node, f"{clauses} RETURN count(*)") == [[count]]
+
+
+@pytest.mark.parametrize(
+    "condition", ["a.flag", "1 / a.k = 1", "a.k = 1 / 0", "elementId(a) = 1 / 0"]
+)
+async def test_a_condition_still_fails_for_a_row_that_reaches_it(node, condition):
+    with pytest.raises(CypherError, match=r"by zero|boolean"):
+        await rows_of(node, f"MATCH (a:M) UNWIND [1] AS i WITH * WHERE {condition} RETURN i")
+
+
+@pytest.mark.parametrize("test", ["a.id = i", "a.id = i + 0", "a.id IN [i]", "b.id = i"])
+async def test_the_order_of_the_input_is_kept(node, test):
+    statement = (
+        f"UNWIND $ids AS i MATCH (a:N) WITH * MATCH (a)-->(b:N) WITH * WHERE {test} RETURN i"
+    )
+    assert await rows_of(node, statement, ids=[9, 2, 30, 2]) == [[9], [2], [30], [2]]
+
+
+STEPS = [
+    "WITH a, b, x",
+    "WITH b AS a, a AS b, x",
+    "WITH DISTINCT a, b, x",
+    "WITH a, b, b.k AS x",
+    "WITH a, b, a.k * 2 AS x",
+    "WITH a, b, count(*) AS x",
+    "WITH a, b, max(x) + 1 AS x",
+    "WITH a, b, COUNT { (b)--() } AS x",
+    "WITH * ORDER BY a.k, b.k, x LIMIT 4",
+    "WITH * ORDER BY b.k, a.k, x SKIP 1",
+    "UNWIND range(1, coalesce(a.k, 0) % 3) AS y WITH a, b, y AS x",
+    "MATCH (b)--(c) WHERE ? WITH a, c AS b, x",
+    "MATCH p = (a)-[*1..2]->(c) WITH a, c AS b, length(p) AS x",
+    "OPTIONAL MATCH (b)-->(c) WITH a, c AS b, x",
+    "OPTIONAL MATCH (a)<--(c) WHERE ? WITH a, c AS b, x",
+    "CALL (a) { MATCH (a)-->(c) RETURN count(c) AS y } WITH a, b, y AS x",
+    "CALL (a, b) { MATCH (a)-->(c) RETURN c UNION RETURN b AS c } WITH a, c AS b, x",
+    "OPTIONAL CALL (a, b, x) { MATCH (b)-->(c) WITH * WHERE ? RETURN c } WITH a, c AS b, x",
+]
+TESTS = [
+    "a.k < 3",
+    "b.k <> 2",
+    "x > 0",
+    "x <= b.k",
+    "a <> b",
+    "b IS NULL",
+    "b IS NOT NULL",
+    "b:M",
+    "a.flag",
+    "6 / b.k > 1",
+    "a.k = x + 1",
+    "(b.v = 1 OR x = 1)",
+    "NOT b.k IN []",
+    "EXISTS { (b)-->() }",
+    "NOT (a)-->(b)",
+]
+RESULTS = [
+    "a.k, b.k, x",
+    "count(*)",
+    "DISTINCT b.k",
+    "a.k, count(DISTINCT b)",
+    "min(x)",
+    "[x] ORDER BY a.k, x LIMIT 3",
+]
+
+
+def random_statement(random: Random) -> str:
+    text = f"MATCH (a:M){random.choice(['-->', '--', ', '])}(b:M) WITH a, b, 1 AS x"
+    for step in random.choices(STEPS, k=random.randint(1, 4)):
+        text += f" {step}{random.choice(['', '', ' WHERE ?', ' WHERE ? AND ?'])}"
+    while "?" in text:
+        text = text.replace("?", random.choice(TESTS), 1)
+    return f"{text} RETURN {random.choice(RESULTS)}"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(12))
+async def test_random_statements_have_the_same_rows_without_the_rules(node, seed):
+    random, compared = Random(seed), 0
+    for _ in range(40):
+        statement = random_statement(random)
+        try:
+            with without_rules(*RULES):
+                expected = await rows_of(node, statement)
+        except CypherError:
+            continue
+        try:
+            rows = await rows_of(node, statement)
+        except CypherError as error:
+            pytest.fail(f"{error}: {statement}")
+        assert sorted(rows, key=repr) == sorted(expected, key=repr), statement
+        compared += 1
+    assert compared > 30
