@@ -208,6 +208,11 @@ class PropertyColumn:
                 some = map(values.__getitem__, chosen.tolist())
                 all_data[filled] = self._encoded(tag, filled, some)
 
+    def fill_nulls(self, rows: Array) -> None:
+        """Like :meth:`fill`, for rows that lack the property."""
+        self.pages.arrays[0][rows := rows[self.undecoded(rows)]] = NULL
+        self._unsaved_bytes += VALUE_BYTES * len(rows)
+
     def _list_tag(self, items: Any) -> int:
         if not items:
             return LIST + NULL

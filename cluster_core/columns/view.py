@@ -137,6 +137,8 @@ class GraphView:
         self._indexes: dict[Hashable, ValueIndex | None] = {}
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
+        self._inspected: dict[Table, Array] = {}
+        """Masks of the rows that it has decoded. They lack the names that are still undecoded."""
         if gatherer is not None:
             self._foreign = ForeignRows(generation, gatherer, spend)
             self.gathered = gatherer.traffic
@@ -421,12 +423,20 @@ class GraphView:
         """Decode ``names``, and the statement's other properties that occur. Return all of them."""
         filled = dict.fromkeys(names)
         self.generation.file.budget.make_room(VALUE_BYTES * len(rows))
+        if (inspected := self._inspected.get(table)) is None:
+            inspected = self._inspected[table] = np.zeros(table.capacity, np.bool_)
+        elif set(names).issubset(self._names):
+            is_absent = inspected.take(rows)
+            for name in names:
+                self._columns[table, name].fill_nulls(rows[is_absent])
+            rows = rows[~is_absent]
         async with aclosing(self.properties(table, rows, (*names, *self._names))) as runs:
             async for some, decoded in runs:
-                present = [other for other in self._names if other in decoded[0]]
+                present = filter(set[str]().union(*decoded).__contains__, self._names)
                 for other in dict.fromkeys((*names, *present)):
                     (await self._column(table, other)).fill(some, [it.get(other) for it in decoded])
                     filled[other] = None
+                inspected[some] = True
                 await self.spend(len(some))
         return filled
 
