@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -35,13 +36,24 @@ class _KeyColumn:
 
 
 async def key_lists(
-    view: GraphView, table: Table, rows: Array
+    view: GraphView,
+    table: Table,
+    rows: Array,
+    describe: Callable[[Any], tuple[str, ...]] | None = None,
 ) -> tuple[Array, list[tuple[str, ...]]]:
-    """Return a code for each row, which is 0 for row 0, and the keys that each code stands for."""
-    column = view.generation.derived_now((table, _KeyColumn), partial(_KeyColumn, table.capacity))
+    """Return a code for each row, which is 0 for row 0, and the keys that each code stands for.
+
+    ``describe`` makes another list than the keys from a row's properties. The rows must be local.
+    """
+    column = view.generation.derived_now(
+        (table, describe or _KeyColumn), partial(_KeyColumn, table.capacity)
+    )
     if len(missing := rows[(column.codes.take(rows) == 0) & (rows != 0)]):
-        async with aclosing(view.values(table, np.unique(missing), None)) as runs:
+        missing = np.unique(missing)
+        list_of: Callable[[Any], tuple[str, ...]] = describe or tuple
+        runs = view.properties(table, missing) if describe else view.values(table, missing, None)
+        async with aclosing(runs):
             async for some, keys in runs:
-                column.codes[some] = list(map(column.code_of, map(tuple, keys)))
+                column.codes[some] = list(map(column.code_of, map(list_of, keys)))
                 column.size_bytes += column.codes.itemsize * len(some)
     return column.codes.take(rows).astype(np.int64), column.lists

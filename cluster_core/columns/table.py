@@ -243,6 +243,14 @@ class Table:
             exist &= self.begin.take(rows) <= timestamp
         return exist
 
+    def counts_at(self, timestamp: Timestamp) -> list[int]:
+        """Return the number of entities of each kind other than 0."""
+        rows = (self.begin[self.base_end : self.end] <= timestamp).nonzero()[0] + self.base_end
+        counts = np.bincount(self.kind.take(rows), minlength=len(self.kinds.names))
+        counts -= np.bincount(self.kind.take(self.previous.take(rows)), minlength=len(counts))
+        counts[: len(self.bounds) - 1] += np.diff(self.bounds)
+        return [0, *counts[1:].tolist()]
+
     def numbers_of(self, rows: Array) -> Array:
         return np.where(rows < self.base_end, rows, gather(self.first, rows))
 

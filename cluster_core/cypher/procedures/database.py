@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from contextlib import aclosing
+from functools import partial
 from typing import Final
 
 from cluster_core.common.deployment import COMPATIBLE_VERSION
 from cluster_core.common.release import VERSION
 from cluster_core.cypher.errors import ProcedureCallFailed
-from cluster_core.cypher.procedures.signatures import Procedure, Records
-from cluster_core.cypher.store import Of, Search, Store
+from cluster_core.cypher.procedures.census import Census, census_of
+from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
+from cluster_core.cypher.store import Of, Store
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE", "property_keys"]
@@ -18,29 +19,24 @@ _KEYS_SAMPLED: Final = 200
 _LABELS_SAMPLED: Final = 200
 
 
-async def _labels(store: Store) -> Records:
-    return [[label] for label in sorted(await store.count_by_label("nodes"))]
+async def _names(of: Of, call: Invocation) -> Records:
+    async with census_of(call) as census:
+        return [[name] for name in sorted(await census.counts(of))]
 
 
-async def _types(store: Store) -> Records:
-    return [[name] for name in sorted(await store.count_by_label("edges"))]
-
-
-async def property_keys(store: Store) -> set[str]:
+async def property_keys(census: Census) -> set[str]:
     """Return the keys in a sample of each label and type."""
     keys: set[str] = set()
     kinds: tuple[Of, ...] = ("nodes", "edges")
     for of in kinds:
-        labels = sorted(await store.count_by_label(of))[:_LABELS_SAMPLED]
-        for search in (Search(of), *(Search(of, (label,)) for label in labels)):
-            async with aclosing(store.scan(search, first=_KEYS_SAMPLED)) as pages:
-                for element in await anext(pages, None) or ():
-                    keys.update(element.current_properties())
+        for names in (None, sorted(await census.counts(of))[:_LABELS_SAMPLED]):
+            keys.update((await census.tally(of, names, _KEYS_SAMPLED)).first_types)
     return keys
 
 
-async def _property_keys(store: Store) -> Records:
-    return [[key] for key in sorted(await property_keys(store))]
+async def _property_keys(call: Invocation) -> Records:
+    async with census_of(call) as census:
+        return [[key] for key in sorted(await property_keys(census))]
 
 
 async def _components(store: Store) -> Records:
@@ -71,15 +67,17 @@ async def _info(store: Store) -> Records:
 _TEXT: Final = Kind.STRING
 
 TABLE: Final = (
-    Procedure("db.labels", {}, {"label": _TEXT}, _labels, "Lists the labels in use."),
-    Procedure(
+    built_in(
+        "db.labels", {}, {"label": _TEXT}, partial(_names, "nodes"), "Lists the labels in use."
+    ),
+    built_in(
         "db.relationshipTypes",
         {},
         {"relationshipType": _TEXT},
-        _types,
+        partial(_names, "edges"),
         "Lists the relationship types in use.",
     ),
-    Procedure(
+    built_in(
         "db.propertyKeys",
         {},
         {"propertyKey": _TEXT},

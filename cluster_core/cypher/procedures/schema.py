@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
-from contextlib import aclosing
 from hashlib import sha256
-from typing import Final, cast
+from typing import Final
 
 from cluster_core.common.types import id_of
 from cluster_core.cypher.functions.apoc.virtual import VIRTUAL_VERSION
-from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
+from cluster_core.cypher.procedures.census import census_of
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
-from cluster_core.cypher.procedures.survey import Survey, sampled
-from cluster_core.cypher.store import Of, Search
-from cluster_core.cypher.values import KINDS, Datum, Kind, Node, Relationship
+from cluster_core.cypher.procedures.survey import Survey
+from cluster_core.cypher.store import Of
+from cluster_core.cypher.values import Datum, Kind, Node, Relationship
 from cluster_core.graph.model.entities import Edge, Vertex
 
-__all__ = ["GRAPH", "TABLE", "stored_type", "virtual_graph"]
+__all__ = ["GRAPH", "TABLE", "virtual_graph"]
 
 GRAPH: Final = {"nodes": Kind.LIST, "relationships": Kind.LIST}
-_STORED_TYPES: Final = {"INTEGER": "Long", "FLOAT": "Double", "BYTES": "ByteArray"}
 
 _Properties = dict[str, Datum]
 
@@ -64,43 +61,21 @@ async def _visualization(call: Invocation) -> Records:
 
     return await virtual_graph(
         call,
-        await Survey(call, {}).take(),
+        await Survey(call, {}).take(only_connections=True),
         of_label,
         lambda _source, type_, _target: {"name": type_},
     )
 
 
-def stored_type(value: Datum) -> str:
-    """Return Neo4j's name for the type of a property: ``Long``, ``StringArray``."""
-    if type(value) is list:
-        return f"{stored_type(next((it for it in value if it is not None), ''))}Array"
-    name = str(KINDS[type(value)].name)
-    return _STORED_TYPES.get(name) or name.title().replace("_", "").replace("etime", "eTime")
-
-
 async def _properties(call: Invocation, of: Of) -> Pages:
     """Read all elements, and group them by their set of labels or their type."""
-    totals: Counter[tuple[str, ...]] = Counter()
-    found: dict[tuple[str, ...], dict[str, Counter[str]]] = {}
-    async with aclosing(sampled(call, Search(of))) as pages:
-        async for page in pages:
-            for it in page:
-                names = (
-                    it.current_labels()
-                    if isinstance(it, Node)
-                    else (cast("Relationship", it).type,)
-                )
-                known, properties = found.setdefault(names, {}), it.current_properties()
-                call.keep(ELEMENT_BYTES * (len(properties.keys() - known) + (names not in totals)))
-                totals[names] += 1
-                for key, value in properties.items():
-                    (known.get(key) or known.setdefault(key, Counter()))[stored_type(value)] += 1
-                await call.spend(3 + 2 * len(properties))
-    for names, known in sorted(found.items()):
+    async with census_of(call) as census:
+        tally = await census.tally(of, None)
+    for (names,), known in sorted(tally.types.items()):
         head: list[Datum] = ["".join(f":`{name}`" for name in names)]
         head += [list(names)] if of == "nodes" else []
         yield [
-            [*head, key, sorted(types), types.total() == totals[names]]
+            [*head, key, sorted(types), types.total() == tally.totals[names,]]
             for key, types in sorted(known.items())
         ] or [[*head, None, None, False]]
 
@@ -117,7 +92,7 @@ TABLE: Final = (
         {},
         GRAPH,
         _visualization,
-        "Returns the labels and their connections as a virtual graph, from a sample.",
+        "Returns the labels and their connections as a virtual graph.",
     ),
     built_in(
         "db.schema.nodeTypeProperties",

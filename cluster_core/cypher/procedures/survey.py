@@ -1,23 +1,32 @@
-"""Schema inference: the properties and connections found in a sample of each label and type."""
+"""Schema inference: the properties and degrees in a sample of each label and type.
+
+The column cache knows all connections. Without it they come from the sample too.
+"""
 
 from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import product
 from typing import Final, cast
 
+import numpy as np
+
+from cluster_core.columns.traversal import Traversal
+from cluster_core.columns.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import integer_option, option, strings
+from cluster_core.cypher.procedures.census import PAGE, Census, cached_sample, census_of, sampled
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.store import Search
-from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
+from cluster_core.cypher.values import Datum, Kind, Node
 
-__all__ = ["Degrees", "Survey", "sampled"]
+__all__ = ["Degrees", "Survey"]
 
 _OLDER_OPTIONS: Final = {
     "includeLabels": "labels",
@@ -25,24 +34,8 @@ _OLDER_OPTIONS: Final = {
     "excludeLabels": "excludes",
 }
 """APOC still reads these names, and prefers them."""
-_PAGE: Final = 200
 _LINKS_PER_NODE: Final = 100
 """The adjacency lists of a page of nodes are read up to this average length."""
-
-
-async def sampled(
-    call: Invocation, search: Search, most: int = -1
-) -> AsyncGenerator[Sequence[Element], None]:
-    """Yield short pages of the first ``most`` matches, or of all if it is negative."""
-    async with aclosing(call.store.scan(search, first=_PAGE)) as pages:
-        async for whole in pages:
-            page = whole if most < 0 else whole[:most]
-            for begin in range(0, len(page), _PAGE):
-                await call.spend(_PAGE)
-                yield page[begin : begin + _PAGE]
-            if 0 <= most <= len(page):
-                return
-            most -= len(page)
 
 
 @dataclass(slots=True)
@@ -63,8 +56,8 @@ class Profile:
     count: int
     sampled: int = 0
     """The elements that were read."""
-    examples: dict[str, Datum] = field(default_factory=dict)
-    """A value of each property; for a list, an empty one."""
+    properties: dict[str, str] = field(default_factory=dict)
+    """The stored type of each."""
     other_labels: set[str] = field(default_factory=set)
     degrees: dict[tuple[str, bool], Degrees] = field(default_factory=dict)
     """By relationship type, and True for outgoing."""
@@ -84,26 +77,58 @@ class Survey:
         self.connections: set[tuple[str, str, str]] = set()
         """Triples of a source label, a relationship type and a target label."""
 
-    async def choose(self) -> Survey:
+    async def choose(self, census: Census) -> Survey:
         """Count the labels and types that the options select, and read no element."""
-        store = self._call.store
-        self.labels = self._chosen(await store.count_by_label("nodes"), "Labels")
-        self.types = self._chosen(await store.count_by_label("edges"), "Rels")
+        self.labels = self._chosen(await census.counts("nodes"), "Labels")
+        self.types = self._chosen(await census.counts("edges"), "Rels")
         return self
 
-    async def take(self) -> Survey:
-        await self.choose()
-        for label, profile in self.labels.items():
-            async with aclosing(sampled(self._call, Search("nodes", (label,)), self.sample)) as it:
-                async for page in it:
-                    await self._note_properties(profile, page)
-                    await self._follow(label, cast("Sequence[Node]", page))
-        for type_, profile in self.types.items():
-            async with aclosing(sampled(self._call, Search("edges", (type_,)), self.sample)) as it:
-                async for page in it:
-                    await self._note_properties(profile, page)
-                    await self._note_ends(cast("Sequence[Relationship]", page))
+    async def take(self, *, only_connections: bool = False) -> Survey:
+        async with census_of(self._call) as census:
+            await self.choose(census)
+            incident: dict[str, dict[str, None]] = {}
+            for (type_,), sources, targets in (known := await census.connections()) or ():
+                await self._connect(sources, type_, targets)
+                for label in (*sources, *targets):
+                    incident.setdefault(label, {})[type_] = None
+            if known is not None and only_connections:
+                return self
+            for label in self.labels:
+                await self._sample_label(census, label, incident.get(label, ()))
+            for type_, profile in self.types.items():
+                tally = await census.tally("edges", [type_], self.sample, with_ends=known is None)
+                profile.properties = tally.first_types
+                for _, sources, targets in tally.totals if known is None else ():
+                    await self._connect(sources, type_, targets)
         return self
+
+    async def _sample_label(self, census: Census, label: str, types: Iterable[str]) -> None:
+        profile, tally = self.labels[label], await census.tally("nodes", [label], self.sample)
+        profile.sampled, profile.properties = tally.totals.total(), tally.first_types
+        profile.other_labels = {name for (names,) in tally.totals for name in names}
+        if (degrees := await census.cached(partial(self._degrees, label, types))) is not None:
+            profile.degrees = degrees
+            return
+        async with aclosing(sampled(self._call, Search("nodes", (label,)), self.sample)) as pages:
+            async for page in pages:
+                await self._follow(label, cast("Sequence[Node]", page))
+
+    async def _degrees(
+        self, label: str, types: Iterable[str], view: GraphView
+    ) -> dict[tuple[str, bool], Degrees]:
+        degrees = {key: Degrees() for key in product(types, (False, True))}
+        self._call.keep(ELEMENT_BYTES * len(degrees))
+        async for nodes in cached_sample(view, view.vertices, (label,), self.sample):
+            for type_ in types:
+                both = await Traversal.of(view, "both", (type_,), with_edges=False)
+                sides = {side: await both.side(side).degrees(nodes) for side in (False, True)}
+                for outward, counts in sides.items():
+                    known = degrees[type_, outward]
+                    known.nodes += int(np.count_nonzero(counts))
+                    known.relationships += int(counts.sum())
+                    known.opposite += int(sides[not outward][counts > 0].sum())
+                await view.spend(100 + len(nodes) // 20)
+        return degrees
 
     def _names(self, key: str) -> set[str]:
         older = (self._config or {}).get(_OLDER_OPTIONS.get(key))
@@ -117,26 +142,12 @@ class Survey:
         self._call.keep(2 * ELEMENT_BYTES * len(names))
         return {name: Profile(counts[name]) for name in sorted(names)}
 
-    async def _note_properties(self, profile: Profile, page: Sequence[Element]) -> None:
-        profile.sampled += len(page)
-        for element in page:
-            properties = element.current_properties()
-            for name in properties.keys() - profile.examples.keys():
-                value = properties[name]
-                profile.examples[name] = (
-                    value[:0] if isinstance(value, list | str | bytes) else value
-                )
-                self._call.keep(ELEMENT_BYTES + len(name))
-            if isinstance(element, Node):
-                profile.other_labels.update(element.current_labels())
-            await self._call.spend(2 + len(properties) // 8)
-
     async def _follow(self, label: str, nodes: Sequence[Node]) -> None:
         """Finds the connections of a rare label, which a sample of a frequent type would miss."""
         call, degrees = self._call, self.labels[label].degrees
         counts: Counter[tuple[EntityId, str, bool]] = Counter()
         fars: dict[tuple[str, bool], list[EntityId]] = {}
-        left = _LINKS_PER_NODE * _PAGE
+        left = _LINKS_PER_NODE * PAGE
         async with aclosing(adjacent(call, [node.id for node in nodes], "both")) as pages:
             async for page in pages:
                 for it in page:
@@ -161,13 +172,6 @@ class Survey:
             await self._connect(
                 *(([label], type_, labels) if outward else (labels, type_, [label]))
             )
-
-    async def _note_ends(self, page: Sequence[Relationship]) -> None:
-        await self._call.load(end for it in page for end in (it.source, it.target))
-        for triple in {
-            (it.source.current_labels(), it.type, it.target.current_labels()) for it in page
-        }:
-            await self._connect(*triple)
 
     async def _connect(self, sources: Iterable[str], type_: str, targets: Iterable[str]) -> None:
         for source, target in product(sources, targets) if type_ in self.types else ():

@@ -19,11 +19,11 @@ from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
 from cluster_core.cypher.functions.strings import random_uuid
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
-from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
 
-__all__ = ["TABLE", "JsonWriter", "type_name"]
+__all__ = ["TABLE", "JsonWriter", "kind_name", "type_name"]
 
 _TYPE_NAMES: Final = {"DATETIME": "DATE_TIME", "LOCAL_DATETIME": "LOCAL_DATE_TIME"}
 _FORMATTED_BYTES: Final = 16 * ITEM_BYTES
@@ -32,7 +32,11 @@ _FORMATTED_BYTES: Final = 16 * ITEM_BYTES
 
 def type_name(value: Datum) -> str:
     """Return APOC's name for the type of a value, without the type of a list's items."""
-    name = "NULL" if value is None else str(kind_of(value).name)
+    return kind_name(kind_of(value))
+
+
+def kind_name(kind: Kind) -> str:
+    name = "NULL" if kind is Kind.ANY else str(kind.name)
     return _TYPE_NAMES.get(name, name)
 
 

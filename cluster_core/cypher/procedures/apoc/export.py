@@ -17,8 +17,8 @@ from cluster_core.cypher.procedures.arguments import (
     option,
     present,
 )
+from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
-from cluster_core.cypher.procedures.survey import sampled
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.sizes import require_room
 from cluster_core.cypher.store import Of, Search

@@ -7,13 +7,14 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final
 
-from cluster_core.cypher.functions.apoc.conversions import type_name
+from cluster_core.cypher.functions.apoc.conversions import kind_name
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import option
+from cluster_core.cypher.procedures.census import STORED_KINDS, census_of, sampled
 from cluster_core.cypher.procedures.database import property_keys
 from cluster_core.cypher.procedures.schema import GRAPH, virtual_graph
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
-from cluster_core.cypher.procedures.survey import Degrees, Survey, sampled
+from cluster_core.cypher.procedures.survey import Degrees, Survey
 from cluster_core.cypher.store import Index, Search
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.scan.plan import Direction
@@ -61,11 +62,12 @@ class _Schema:
     def properties(self, name: str, *, of_type: bool) -> dict[str, dict[str, Datum]]:
         profile = (self.survey.types if of_type else self.survey.labels)[name]
         described = {}
-        for key, example in sorted(profile.examples.items()):
+        for key, stored_type in sorted(profile.properties.items()):
+            kind = STORED_KINDS.get(stored_type, Kind.LIST)
             indexes = self._indexes.get((of_type, name, key), ())
             described[key] = {
-                "type": type_name(example),
-                "array": type(example) is list,
+                "type": kind_name(kind),
+                "array": kind is Kind.LIST,
                 "indexed": any(it.unique or not it.is_constraint for it in indexes),
                 "unique": any(it.unique for it in indexes),
                 "existence": any(it.kind in ("exists", "key") for it in indexes),
@@ -138,7 +140,7 @@ async def _schema(call: Invocation, config: Datum) -> Records:
                 for (type_, outward), others in sorted(schema.neighbors.get(label, {}).items())
             },
         }
-        await call.spend(5 * (len(profile.examples) + len(profile.degrees)))
+        await call.spend(5 * (len(profile.properties) + len(profile.degrees)))
     for name, profile in types.items():
         key = f"{name} (RELATIONSHIP)" if name in labels else name
         value[key] = {"type": "relationship", "count": profile.count, "properties": of_types[name]}
@@ -182,14 +184,19 @@ async def _subgraph(call: Invocation, config: Datum) -> Records:
 
 
 async def _stats(call: Invocation) -> Records:
-    """Only ``relTypes``, which ``stats`` repeats, needs the adjacency lists of all nodes."""
-    store = call.store
-    labels, types = await store.count_by_label("nodes"), await store.count_by_label("edges")
-    patterns = Counter({f"()-[:{name}]->()": count for name, count in types.items()})
-    for label in labels if call.yielded & {"relTypes", "stats"} else ():
-        await _count_patterns(call, label, patterns)
-    keys = await property_keys(store) if call.yielded & {"propertyKeyCount", "stats"} else ()
-    counts = len(labels), len(types), len(keys), await store.count(Search("nodes"))
+    """Only ``relTypes``, which ``stats`` repeats, needs all relationships."""
+    async with census_of(call) as census:
+        labels, types = await census.counts("nodes"), await census.counts("edges")
+        patterns = Counter({f"()-[:{name}]->()": count for name, count in types.items()})
+        known = await census.connections() if call.yielded & {"relTypes", "stats"} else Counter()
+        for ((type_,), *ends), count in (known or {}).items():
+            for pattern, end in zip(_PATTERNS.values(), ends, strict=True):
+                patterns.update({pattern.format(label, type_): count for label in end})
+            await call.spend(10)
+        for label in labels if known is None else ():
+            await _count_patterns(call, label, patterns)
+        keys = await property_keys(census) if call.yielded & {"propertyKeyCount", "stats"} else ()
+        counts = len(labels), len(types), len(keys), await census.node_count()
     stats: dict[str, Datum] = dict(zip(_COUNTS, (*counts, sum(types.values())), strict=True))
     stats |= {"labels": labels, "relTypes": dict(sorted(patterns.items()))}
     return [[*stats.values(), types, stats]]

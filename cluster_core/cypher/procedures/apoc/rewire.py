@@ -14,8 +14,8 @@ from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.apoc.refactor import relationships_of
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
+from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
-from cluster_core.cypher.procedures.survey import sampled
 from cluster_core.cypher.store import Index, Of, Search
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 from cluster_core.scan.plan import Comparison

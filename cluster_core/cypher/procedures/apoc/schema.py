@@ -12,9 +12,9 @@ from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.index_creation import declare
 from cluster_core.cypher.procedures.arguments import option, present, strings
+from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.indexes import constraint_type
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
-from cluster_core.cypher.procedures.survey import sampled
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.store import Index, Search

@@ -1,0 +1,85 @@
+"""Differential test: the schema procedures on the column cache, and on the store."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.columns.data_file import NoRoom
+from cluster_core.columns.view import GraphView
+from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.errors import Conflict
+from tests.cluster_core.cypher.town import rows_of
+from tests.cluster_core.single_node import single_node
+from tests.simulation.harness.eager_cache import eager_cache
+
+GRAPH = """UNWIND range(0, 7) AS i
+    CREATE (a:A {i: i, mixed: [1, 'a', [1.5], [], date(), null, true, localdatetime()][i]}),
+    (b:A:B {i: i}), (a)-[:R {w: [1, 0.5][i % 2]}]->(b), (b)-[:R]->(b), (b)-[:S]->({bare: i})"""
+CHANGES = [
+    "MATCH (b:B {i: 1}) DETACH DELETE b",
+    "MATCH (b:B {i: 2}) REMOVE b:A SET b:C, b.i = 'two' CREATE (b)-[:T {t: [1]}]->(:D)",
+    "MATCH ()-[r:S|T]->() DELETE r",
+]
+GRAPH_ROWS = """YIELD nodes, relationships RETURN [n IN nodes | properties(n)],
+    [r IN relationships | [startNode(r).name, properties(r), endNode(r).name]]"""
+CALLS = [
+    *(f"db.{name}()" for name in ("labels", "relationshipTypes", "propertyKeys")),
+    *(f"db.schema.{name}TypeProperties()" for name in ("node", "rel")),
+    *(f"apoc.meta.{name}TypeProperties({{sample: 3}})" for name in ("node", "rel")),
+    *(f"apoc.meta.{name}" for name in ("data()", "schema({sample: -1})", "stats()")),
+    f"db.schema.visualization() {GRAPH_ROWS}",
+    f"apoc.meta.graph({{excludeLabels: ['B']}}) {GRAPH_ROWS}",
+]
+
+
+@pytest.fixture
+async def node():
+    with eager_cache(patience_s=30):
+        async with single_node(ClusterConfig(partition_count=2)) as node:
+            await rows_of(node, GRAPH)
+            yield node
+
+
+async def answers(node, **options):
+    return {call: (await node.execute_cypher(f"CALL {call}", **options)).rows for call in CALLS}
+
+
+@pytest.mark.slow
+async def test_the_cache_alone_gives_the_answers_of_the_store_at_each_snapshot(node, monkeypatch):
+    expected = {}
+    for change in ("MATCH (n) RETURN count(n)", *CHANGES):
+        timestamp = (await node.execute_cypher(change)).timestamp
+        with monkeypatch.context() as patch:
+            patch.setattr(SnapshotStore, "wants_columns", lambda *_: False)
+            expected[timestamp] = await answers(node)
+    for method in ("scan", "count", "count_by_label", "expand"):
+        monkeypatch.setattr(SnapshotStore, method, None)
+    for timestamp in reversed(expected):
+        assert await answers(node, as_of=timestamp) == expected[timestamp]
+
+
+@pytest.mark.parametrize("method", ["hold_edges", "ordered_scan"])
+async def test_the_store_continues_where_the_cache_has_no_room(node, monkeypatch, method):
+    def refuse(*_):
+        raise NoRoom("no room")
+
+    expected = await answers(node)
+    monkeypatch.setattr(GraphView, method, refuse)
+    assert await answers(node) == expected
+
+
+async def test_a_transaction_sees_its_own_labels(node):
+    transaction = node.begin_cypher()
+    await transaction.run("CREATE (:Own)")
+    assert (await transaction.run("CALL db.labels()")).rows == [["A"], ["B"], ["Own"]]
+    transaction.rollback()
+
+
+async def test_a_new_label_conflicts_with_a_transaction_that_has_listed_them(node):
+    transaction = node.begin_cypher()
+    await transaction.run("CALL db.labels()")
+    await transaction.run("CREATE (:Own)")
+    await rows_of(node, "CREATE (:New)")
+    with pytest.raises(Conflict):
+        await transaction.commit()
