@@ -239,6 +239,7 @@ class PartitionIndexes:
     ) -> None:
         """Add the missing index entries of ``entities``, and wait until they are applied."""
         while entities:
+            await pacer.rest_for_blocked_reads()
             is_paced = len(entities) > PACED_ENTRIES // 4 and pacer.is_active
             some = entities[:PACED_ENTRIES] if is_paced else entities
             try:

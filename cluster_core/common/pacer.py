@@ -11,8 +11,8 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import Final
 
 from cluster_core.common.deadlines import part_way
@@ -47,6 +47,21 @@ class Pacer:
     def __init__(self) -> None:
         self._reads = deque([-math.inf], READS_MIN)
         self._turn = asyncio.Lock()
+        self._blocked_reads = 0
+
+    @contextmanager
+    def blocked_read(self) -> Iterator[None]:
+        """Mark a read that waits for a build, and so starts no rounds that would pace others."""
+        self._blocked_reads += 1
+        try:
+            yield
+        finally:
+            self._blocked_reads -= 1
+
+    async def rest_for_blocked_reads(self) -> None:
+        """Leave the server to the builds that reads wait for, against priority inversion."""
+        if self._blocked_reads:
+            await asyncio.sleep(REST_S_MAX)
 
     def note_read(self) -> None:
         """Count a snapshot round for a client, of this server or another."""

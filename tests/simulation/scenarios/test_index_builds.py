@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
+from cluster_core.catalog.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.pacer import Pacer
+from cluster_core.coordinator.derived import version_source
+from cluster_core.errors import OutcomeUnknown
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.jobs.standby import partitions
 from cluster_core.scan.plan import AllOf, Comparison, FindNodes
@@ -28,6 +33,44 @@ MANY = 150
 @pytest.mark.parametrize("name", index_builds.__all__)
 def test_a_built_index_matches_the_graph(name: str) -> None:
     play(1, getattr(index_builds, name), config=FORGETFUL)
+
+
+def test_backfills_leave_a_busy_server_to_the_build_that_a_search_waits_for(monkeypatch) -> None:
+    """A page of the build and a command of a backfill each take 0.1 s of one processor."""
+
+    async def client(cluster: KotobaCluster) -> None:
+        processor, run = asyncio.Lock(), cluster.execute_cypher
+
+        def costly(method):
+            async def call(*arguments):
+                result = await method(*arguments)
+                async with processor:
+                    await asyncio.sleep(0.1)
+                return result
+
+            return call
+
+        await run("UNWIND range(1, 40) AS i CREATE (:Fact {text: 'word' + i})")
+        with monkeypatch.context() as patch:
+            source = version_source.VersionSource
+            patch.setattr(version_source, "PAGE_BYTES", 1)
+            patch.setattr(source, "_read", costly(source._read))
+            patch.setattr(PartitionIndexes, "_propose", costly(PartitionIndexes._propose))
+            for number in range(25):
+                await run(f"CREATE INDEX FOR (n:Fact) ON (n.p{number})")
+            await run("CREATE FULLTEXT INDEX facts FOR (n:Fact) ON EACH [n.text]")
+            search = "CALL db.index.fulltext.queryNodes('facts', 'word7')"
+            assert len((await run(search, timeout_ms=6_000)).rows) == 1
+            await run("CALL db.awaitIndexes()")
+
+    async def scenario(world: World) -> None:
+        await settle(world)
+        await world.nodes[0].ask(client)
+
+    play(1, scenario, nodes=1)
+    monkeypatch.setattr(Pacer, "rest_for_blocked_reads", AsyncMock())
+    with pytest.raises(OutcomeUnknown):
+        play(1, scenario, nodes=1)
 
 
 async def declare_many(world: World) -> None:

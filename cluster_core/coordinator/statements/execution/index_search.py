@@ -97,7 +97,9 @@ class IndexSearch:
         searches = self._context.searches
         index = searches.of(definition)
         # A build that does not fit may shard the index meanwhile.
-        if not index.is_sharded and (content := await index.at(point)).held is None:
+        with nullcontext() if index.current else searches.router.host.pacer.blocked_read():
+            content = None if index.is_sharded else await index.at(point)
+        if content is not None and content.held is None:
             searcher = LocalSearcher(content, point.timestamp, searches.workers, keep)
             return searcher, content.rows.pinned(point.timestamp)
         blank = await index.blank()
