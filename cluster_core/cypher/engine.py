@@ -4,6 +4,9 @@ A statement is parsed and bound once, cached by its database and text, and plann
 statistics change. It has two plans: one reads the store, and its estimated cost decides whether and
 how long the statement waits for the column cache; the other reads the cache.
 On a sharded cache, that plan may start by sending a fragment to other servers, which plan it again.
+
+Texts that differ only in lifted literals (``parser/literals.py``) are copies of one *template*, and
+share its plans. A copy runs another template if its plan should depend on a value after all.
 """
 
 from __future__ import annotations
@@ -11,9 +14,10 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Hashable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
+from copy import copy
 from functools import cached_property, partial
 from typing import Final, TypeVar
 
@@ -43,7 +47,9 @@ from cluster_core.cypher.logical.fragments import Split, split_of
 from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, UNSTABLE_PAGE, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
+from cluster_core.cypher.parser.literals import Literals, Sites
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.planner.cardinality import is_skewed
 from cluster_core.cypher.planner.queries import Plan, plan_fragment, plan_statement, with_variants
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
@@ -74,6 +80,9 @@ _CACHED_CHARACTERS_MAX: Final = 1 << 18
 """Total text length of the cached programs. They take about a hundred bytes per character."""
 _CHARACTERS_MIN: Final = 250
 """The least size that a cached program is counted with."""
+_LIFTED_DIVISOR: Final = 10
+"""A lifted literal takes so many times less time and memory than a parsed one."""
+_DYNAMIC: Final = "\0dynamic"
 
 
 async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> Program:
@@ -84,15 +93,38 @@ async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> P
     program = _programs.find((database, text), limits)
     if program is None:
         _require_short(text, limits)
-        program = await _in_thread_if_long(len(text), partial(_program, text, limits))
-        if isinstance(program, _QueryProgram) and password_offset(text) is None:
+        is_secret, literals = password_offset(text) is not None, None
+        if not is_secret and not database.endswith(_DYNAMIC):
+            scan = partial(Literals, text, limits.cypher_tokens_max)
+            literals = await _in_thread_if_long(len(text) // _LIFTED_DIVISOR, scan)
+        if literals is not None and literals.shape is not None:
+            program = await _from_template(literals, limits, database, ())
+        else:
+            program = await _in_thread_if_long(len(text), partial(_program, text, limits))
+        if isinstance(program, _QueryProgram) and not is_secret:
             _programs.keep((database, text), program)
+    return program
+
+
+async def _from_template(
+    literals: Literals, limits: LimitConfig, database: str, kept: Collection[int]
+) -> Program:
+    """Return the program of a text, in which all literals but the ``kept`` ones may be lifted."""
+    templates, shape = _programs.templates, (database, literals.shape, *kept)
+    similar = templates.find(shape, limits)
+    if similar and (template := templates.find((database, literals.key(similar.sites)), limits)):
+        return template.copy_for(literals)
+    work = partial(_program, literals.text, limits, literals, kept)
+    program = await _in_thread_if_long(len(literals.text), work)
+    if isinstance(program, _QueryProgram) and program.is_template:
+        templates.keep(shape, program)
+        templates.keep((database, literals.key(program.sites)), program)
     return program
 
 
 async def _prepare_dynamic(text: str, limits: LimitConfig, database: str) -> Program:
     """Prepare a statement for a procedure. Its parameters may be elements, so it is kept apart."""
-    program = await prepare(text, limits, f"{database}\0dynamic")
+    program = await prepare(text, limits, database + _DYNAMIC)
     if isinstance(program, _QueryProgram):
         program.allow_element_parameters()
     return program
@@ -118,6 +150,7 @@ async def run_fragment(
         return FragmentAnswer("declined")
     if not isinstance(program, _QueryProgram):
         raise InvalidRequest("only a query has a fragment")
+    program = await program.keeping(program.sites, functions.database)
     parameters = decode_parameters(request.parameters)
     run = ExecutionContext(store, parameters, functions, governor, limits)
     try:
@@ -140,12 +173,14 @@ def review_of(program: Program) -> Review:
     return program.review if isinstance(program, _QueryProgram) else NOTHING_TO_REVIEW
 
 
-def _program(text: str, limits: LimitConfig) -> Program:
+def _program(
+    text: str, limits: LimitConfig, literals: Literals | None = None, kept: Collection[int] = ()
+) -> Program:
     statement = parse(text, limits.cypher_tokens_max)
     arguments = partial(_QueryProgram, text, mode="run", limits=limits)
     program: _QueryProgram | SchemaProgram | AdministrationProgram
     if isinstance(statement.body, Query):
-        program = _QueryProgram(text, statement.body, statement.mode, limits)
+        program = _QueryProgram(text, statement.body, statement.mode, limits, literals, kept)
     elif isinstance(statement.body, Administration):
         program = AdministrationProgram(statement.body, statement.mode, arguments)
     else:
@@ -178,8 +213,27 @@ async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
 class _QueryProgram:
     """A prepared query: its logical plan and its latest physical plans."""
 
-    def __init__(self, text: str, query: Query, mode: str, limits: LimitConfig) -> None:
+    def __init__(
+        self,
+        text: str,
+        query: Query,
+        mode: str,
+        limits: LimitConfig,
+        literals: Literals | None = None,
+        kept: Collection[int] = (),
+    ) -> None:
         self.text = text
+        """The text that was parsed. In a copy it is the template's."""
+        self.sites: Sites = literals.lift(query, kept) if literals else {}
+        self.is_template = bool(self.sites) and mode == "run"  # a shown plan quotes its text
+        self._literals = self._parsed_literals = literals if self.sites else None
+        self._lifted = literals.parameters(self.sites) if literals else {}
+        self._kept = kept
+        self._searched = {} if kept else {at: key for at, key in self.sites.items() if key}
+        self._skewed: list[tuple[GraphStatistics | None, tuple[int, ...]]] = [(None, ())]
+        """The sites with skewed properties, by the latest statistics. All copies share the list."""
+        parsed = len(text) - (literals.characters(self.sites) if literals else 0)
+        self.size = max(parsed + (len(text) - parsed) // _LIFTED_DIVISOR, _CHARACTERS_MIN)
         self.limits = limits
         self._mode = mode
         self._query, self._info = bind_statement(query)
@@ -212,6 +266,39 @@ class _QueryProgram:
     def allow_element_parameters(self) -> None:
         self._info.has_element_parameters = True
 
+    def copy_for(self, literals: Literals) -> _QueryProgram:
+        """Return the program of a text that has the key of this template."""
+        program = copy(self)
+        program._literals, program._lifted = literals, literals.parameters(self.sites)
+        program.size += literals.characters(self.sites) // _LIFTED_DIVISOR
+        program.review = self.review.moved(literals.text, program._own_offset)
+        return program
+
+    def _own_offset(self, offset: int) -> int:
+        own, parsed = self._literals, self._parsed_literals
+        return own.offset_from(parsed, offset) if own and parsed else offset
+
+    async def keeping(self, kept: Collection[int], database: str) -> _QueryProgram:
+        """Return a program of the same text, in which the literals ``kept`` are not lifted."""
+        if self._literals is None:
+            return self
+        if variant := _programs.find(
+            key := (database, self._literals.text, *self._kept, *kept), self.limits
+        ):
+            return variant
+        all_kept = dict.fromkeys((*self._kept, *kept))
+        program = await _from_template(self._literals, self.limits, database, all_kept)
+        assert isinstance(program, _QueryProgram)
+        _programs.keep(key, program)
+        return program
+
+    def _skewed_sites(self, stats: GraphStatistics) -> tuple[int, ...]:
+        """Return the sites whose values matter to the estimates."""
+        if self._skewed[0][0] != stats:
+            keys = {key for key in set(self._searched.values()) if is_skewed(stats, key)}
+            self._skewed[0] = stats, tuple(at for at, key in self._searched.items() if key in keys)
+        return self._skewed[0][1]
+
     async def run(
         self,
         store: Store,
@@ -221,27 +308,19 @@ class _QueryProgram:
         *,
         stream: bool = False,
     ) -> Table:
+        async def run_keeping(kept: Collection[int]) -> Table:
+            program = await self.keeping(kept, function_context.database)
+            return await program.run(store, parameters, function_context, governor, stream=stream)
+
         columns = list(self.columns)
-        if self._mode == "explain":
-            stats = await self._statistics(store)
-            plan = await self._plan(stats)
-            overlaid = await self._overlaid(store, stats, plan)
-            if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
-                may_scatter = store.is_sharded and not store.wants_overlay(math.inf)
-                split = self._split_at(cost + plan.spared_cost) if may_scatter else None
-                plan = await self._cached_plan(store, stats, split, overlaid)
-            elif overlaid:
-                plan = await self._cached_plan(store, stats, None, overlaid, cached=False)
-            plan = await self._variant(plan, parameters)
-            servers = store.fragment_servers().preferred() if plan.is_distributed else ()
-            return Table(
-                columns=columns,
-                rows=[],
-                plan=explained(plan.pipeline, columns, servers=servers),
-                explained_access="write" if self._query.writes else "read",
-            )
-        self._require(parameters)
+        parameters = {**parameters, **self._lifted} if self._lifted else parameters
+        if self._mode != "explain":
+            self._require(parameters)
         stats = await self._statistics(store)
+        if self._searched and stats and (skewed := self._skewed_sites(stats)):
+            return await run_keeping(skewed)
+        if self._mode == "explain":
+            return await self._explain(store, stats, parameters) or await run_keeping(self.sites)
         plan = await self._plan(stats)
         stream = stream and self.access == "read" and bool(columns)
         start = partial(
@@ -258,6 +337,9 @@ class _QueryProgram:
             if may_scatter and view.generation.held is not None and view is view.snapshot:
                 run.store_cost = max(cost, 0.0)
                 split = self._split_at(cost + plan.spared_cost)
+            if split and self.sites:  # a fragment is sent as text, which must be this statement's
+                run.close()
+                return await run_keeping(self.sites)
             cached_plan = await self._cached_plan(store, stats, split, overlaid)
             try:
                 return await self._first_part(cached_plan, run, columns, stream=stream)
@@ -274,6 +356,30 @@ class _QueryProgram:
         if overlaid:
             plan = await self._cached_plan(store, stats, None, overlaid, cached=False)
         return await self._first_part(plan, run, columns, stream=stream)
+
+    async def _explain(
+        self, store: Store, stats: GraphStatistics | None, parameters: Mapping[str, Datum]
+    ) -> Table | None:
+        """Return None if the statement would run without lifted literals."""
+        columns = list(self.columns)
+        plan = await self._plan(stats)
+        overlaid = await self._overlaid(store, stats, plan)
+        if (cost := await self._cost_for_cache(store, stats, plan)) is not None:
+            may_scatter = store.is_sharded and not store.wants_overlay(math.inf)
+            split = self._split_at(cost + plan.spared_cost) if may_scatter else None
+            if split and self.sites:
+                return None
+            plan = await self._cached_plan(store, stats, split, overlaid)
+        elif overlaid:
+            plan = await self._cached_plan(store, stats, None, overlaid, cached=False)
+        plan = await self._variant(plan, parameters)
+        servers = store.fragment_servers().preferred() if plan.is_distributed else ()
+        return Table(
+            columns=columns,
+            rows=[],
+            plan=explained(plan.pipeline, columns, servers=servers),
+            explained_access="write" if self._query.writes else "read",
+        )
 
     @cached_property
     def _split(self) -> Split | None:
@@ -354,6 +460,9 @@ class _QueryProgram:
                             yield part(has_more=True)
                     elif columns and not await result.add(batch):
                         break
+        except CypherError as error:
+            error.offset = error.offset and self._own_offset(error.offset)
+            raise
         except NoRoom as error:
             if run.view is None or not run.view.is_streaming:
                 raise
@@ -374,7 +483,7 @@ class _QueryProgram:
                     "MissingParameter",
                     f"the parameter ${name} was not given",
                     phase=COMPILE_TIME,
-                    offset=offset,
+                    offset=self._own_offset(offset),
                 ).worded(f"Expected parameter(s): {missing:.256}")
 
     async def _statistics(self, store: Store) -> GraphStatistics | None:
@@ -462,23 +571,28 @@ class _ProgramCache:
     """LRU cache of programs, keyed by database and statement text."""
 
     def __init__(self) -> None:
-        self._by_text: OrderedDict[tuple[str, str], _QueryProgram] = OrderedDict()
+        self._by_text: OrderedDict[Hashable, _QueryProgram] = OrderedDict()
         self._characters = 0
 
-    def find(self, key: tuple[str, str], limits: LimitConfig) -> Program | None:
+    @cached_property
+    def templates(self) -> _ProgramCache:
+        """Templates by shape and by key. They are kept apart, so that their copies evict none."""
+        return _ProgramCache()
+
+    def find(self, key: Hashable, limits: LimitConfig) -> _QueryProgram | None:
         program = self._by_text.get(key)
         if program is None or not program.is_current:
             return None
         self._by_text.move_to_end(key)
         return program if program.limits is limits or program.limits == limits else None
 
-    def keep(self, key: tuple[str, str], program: _QueryProgram) -> None:
-        if key not in self._by_text:
-            self._characters += max(len(program.text), _CHARACTERS_MIN)
+    def keep(self, key: Hashable, program: _QueryProgram) -> None:
+        replaced = self._by_text.pop(key, None)
+        self._characters += program.size - (replaced.size if replaced else 0)
         self._by_text[key] = program
         while self._characters > _CACHED_CHARACTERS_MAX and len(self._by_text) > 1:
             _, oldest = self._by_text.popitem(last=False)
-            self._characters -= max(len(oldest.text), _CHARACTERS_MIN)
+            self._characters -= oldest.size
 
 
 _programs: Final = _ProgramCache()

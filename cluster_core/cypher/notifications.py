@@ -6,10 +6,11 @@ Codes, titles, severities and categories are those of Neo4j, because drivers and
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, Literal, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 __all__ = [
     "NOTHING_TO_REVIEW",
@@ -53,6 +54,14 @@ class Review(NamedTuple):
     """Those that hold whatever the graph contains."""
     names: Mapping[Name, int]
     """The names that it reads and does not create, each with an offset at or before it."""
+
+    def moved(self, text: str, offset_of: Callable[[int], int]) -> Review:
+        """Return these findings at their places in an equivalent ``text``."""
+        notifications = tuple(
+            replace(found, position=_position(text, offset_of(found.position.offset)))
+            for found in self.notifications
+        )
+        return Review(notifications, {name: offset_of(at) for name, at in self.names.items()})
 
 
 NOTHING_TO_REVIEW: Final = Review((), {})

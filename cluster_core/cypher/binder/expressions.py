@@ -55,6 +55,8 @@ def bind_condition(expression: Expression, scope: Scope, lift: Lift | None = Non
 
 def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expression:
     match expression:
+        case expressions.Constant() | expressions.ListOf() if expression.lifted is not None:
+            return _bound(expression.lifted, scope, lift)
         case expressions.Constant():
             return expression
         case Variable():

@@ -64,6 +64,8 @@ def kind(expression: Expression, info: StatementInfo) -> Kind:
             return info.kinds[expression.index]
         case expressions.Constant():
             return kind_of(expression.value)
+        case expressions.Parameter(_, expressions.LiteralType(known)):
+            return known
         case expressions.Binary() | expressions.Unary():
             return _RESULTS.get(expression.operator, Kind.BOOLEAN)
         case expressions.Call():
@@ -78,6 +80,8 @@ def kind(expression: Expression, info: StatementInfo) -> Kind:
 def item_kind(items: Expression, info: StatementInfo) -> Kind:
     if isinstance(items, expressions.ListOf) and items.items:
         return reduce(or_, (kind(item, info) for item in items.items))
+    if isinstance(items, expressions.Parameter) and items.literal is not None:
+        return items.literal.item_kind
     return Kind.ANY
 
 

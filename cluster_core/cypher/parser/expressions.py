@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar, Literal, TypeVar
+from typing import Any, ClassVar, Literal, NamedTuple, TypeVar
 
 from cluster_core.cypher.type_specs import TypeSpec
+from cluster_core.cypher.values import Kind
 
 Direction = Literal["out", "in", "both"]
 E = TypeVar("E", bound="Expression")
@@ -60,6 +61,8 @@ class Expression(Placed):
 @dataclass(slots=True, eq=False)
 class Constant(Expression):
     value: bool | int | float | str | None
+    lifted: Parameter | None = field(default=None, repr=False, kw_only=True)
+    """The parameter that the binder puts in its place (``literals.py``)."""
 
     def __eq__(self, other: object) -> bool:
         # In Python, True, 1 and 1.0 are equal.
@@ -68,9 +71,18 @@ class Constant(Expression):
     __hash__ = None  # type: ignore[assignment]
 
 
+class LiteralType(NamedTuple):
+    """The type of a lifted literal. A list has that of its items too, and its rounded length."""
+
+    kind: Kind
+    item_kind: Kind = Kind.ANY
+    length: int = 0
+
+
 @dataclass(slots=True)
 class Parameter(Expression):
     name: str
+    literal: LiteralType | None = None
 
 
 @dataclass(slots=True)
@@ -89,6 +101,7 @@ class Slot(Expression):
 class ListOf(Expression):
     PARTS = ("items",)
     items: list[Expression]
+    lifted: Parameter | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(slots=True)

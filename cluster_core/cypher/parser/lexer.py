@@ -10,7 +10,17 @@ from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.errors import TooLarge
 
-__all__ = ["END", "NUMBER", "PARAMETER", "QUOTED", "STRING", "TOKENS_MAX", "Token", "tokens_of"]
+__all__ = [
+    "END",
+    "NUMBER",
+    "PARAMETER",
+    "QUOTED",
+    "STRING",
+    "TOKENS_MAX",
+    "Token",
+    "tokens_of",
+    "unescaped",
+]
 
 TOKENS_MAX: Final = LimitConfig().cypher_tokens_max
 
@@ -83,7 +93,7 @@ def _meaning(kind: str, typed: str, start: int) -> tuple[str, str]:
         case "number":
             return NUMBER, typed
         case "string":
-            return STRING, _unescaped(typed[1:-1], start)
+            return STRING, unescaped(typed[1:-1], start)
         case "quoted":
             return QUOTED, _unquoted(typed)
     return PARAMETER, _unquoted(typed[1:])
@@ -93,7 +103,7 @@ def _unquoted(name: str) -> str:
     return name[1:-1].replace("``", "`") if name[0] == "`" else name
 
 
-def _unescaped(body: str, start: int) -> str:
+def unescaped(body: str, start: int) -> str:
     if "\\" not in body:
         return body
     try:

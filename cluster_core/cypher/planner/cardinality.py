@@ -8,7 +8,15 @@ from itertools import islice, takewhile
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Link
-from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, Parameter
+from cluster_core.cypher.parser.expressions import (
+    Binary,
+    Call,
+    Constant,
+    Expression,
+    ListOf,
+    LiteralType,
+    Parameter,
+)
 from cluster_core.cypher.planner.conditions import Compared, Facts
 from cluster_core.cypher.planner.sniffing import KeyDegree, ListLength, Probe
 from cluster_core.cypher.store import Cardinality, GraphStatistics, Index, Of
@@ -19,6 +27,7 @@ __all__ = [
     "LIST_ITEMS",
     "ROWS_MAX",
     "Estimates",
+    "is_skewed",
 ]
 
 DEFAULT_SELECTIVITY: Final = 0.5
@@ -30,6 +39,7 @@ _RANGE_SELECTIVITY: Final = 0.3
 _HOPS_MAX: Final = 6
 """Longer variable-length patterns are estimated as if they had this length."""
 _WITHOUT_GRAPH_STATS: Final = 1_000.0
+_FREQUENT_SHARE: Final = 0.001
 _SHARE_MIN: Final = 0.01
 """Edges written since they were counted may connect other labels."""
 _COUNTED_MIN: Final = 1_000
@@ -51,8 +61,13 @@ class Estimates:
 
     def items(self, source: Expression | None) -> float:
         """Estimate the length of a list."""
-        if isinstance(source, Parameter):
-            return LIST_ITEMS * self._factor(ListLength(source.name, LIST_ITEMS))
+        match source:
+            case Parameter(_, LiteralType(length=length)):
+                return max(length, 1)
+            case Parameter(name):
+                return LIST_ITEMS * self._factor(ListLength(name, LIST_ITEMS))
+            case Binary("+", first, Call("coalesce", [Parameter(_, LiteralType()) as second, _])):
+                return self.items(first) + self.items(second)  # the joined alternatives of an OR
         return len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
 
     def values(self, compared: Compared) -> float:
@@ -212,6 +227,12 @@ class Estimates:
                 # Starting at an empty label risks nothing, so assume the worst of this end.
                 return 1 / self.label_selectivity(link, is_left, labels)
         return 1.0
+
+
+def is_skewed(graph_stats: GraphStatistics, name: str) -> bool:
+    """Return True if a property has frequent values, so that its estimates depend on the value."""
+    samples = *graph_stats.nodes.values(), *graph_stats.edges.values()
+    return any(sample.per_value(name) > 2 + _FREQUENT_SHARE * sample.count for sample in samples)
 
 
 def _sources(link: Link, is_left: bool) -> tuple[bool, ...]:

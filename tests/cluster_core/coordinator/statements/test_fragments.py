@@ -393,6 +393,17 @@ def test_a_streamed_result_keeps_its_snapshot_between_pieces(monkeypatch) -> Non
     on_five_servers(lambda world: world.nodes[0].ask(streamed))
 
 
+@pytest.mark.slow
+def test_a_fragment_has_the_literals_of_its_own_statement() -> None:
+    async def scenario(world):
+        for numbers in ([1, 2, 3, 4], [50, 51, 52, 53]):
+            result = await run(world, P + f"WHERE p.n IN {numbers} RETURN sum(p.n)")
+            assert result.rows == [[sum(numbers)]]
+        assert (await sent(world))[0] > 0
+
+    on_five_servers(scenario)
+
+
 @pytest.mark.full
 def test_the_coordinator_runs_what_cannot_be_sent_or_answered(monkeypatch) -> None:
     async def scenario(world):
