@@ -44,6 +44,7 @@ __all__ = [
 
 DISTANCE_MAX: Final = 32
 """A rule moves nothing across more operators, which keeps its time linear."""
+_READING: Final = (Match, Filter, Projection, Unwind, SemiJoin)
 
 
 # Structure
@@ -186,13 +187,13 @@ def writes(operator: Operator) -> bool:
         return operator.query.writes or operator.batching is not None
     if isinstance(operator, bound_tree.CallProcedure):
         return operator.procedure.writes
-    return not (_is_relational(operator) or isinstance(operator, bound_tree.LoadCsv))
+    return not isinstance(operator, (*_READING, bound_tree.LoadCsv))
 
 
 def _is_relational(operator: Operator) -> bool:
     if isinstance(operator, CallSubquery):
         return operator.batching is None
-    return isinstance(operator, Match | Filter | Projection | Unwind | SemiJoin)
+    return isinstance(operator, _READING)
 
 
 def gives_order(operator: Operator) -> bool:

@@ -21,7 +21,7 @@ def project_late(operators: list[Operator], context: Context) -> list[Operator]:
         if not isinstance(projection, Projection) or projection.distinct:
             continue
         run = operators[index : index + DISTANCE_MAX]
-        if not any(map(_drops_rows, run)) or is_barrier(projection):
+        if not any(map(_drops_rows, run)):
             continue
         values = projection.results if projection.aggregates else projection.values
         movable = {
@@ -29,6 +29,8 @@ def project_late(operators: list[Operator], context: Context) -> list[Operator]:
             for slot, value in values
             if isinstance(value, Call) or not is_trivial(value, context.info)
         }
+        if not movable or is_barrier(projection):
+            continue
         movable.difference_update(
             projection.ties, *(slots_of(key.expression) for key in projection.order)
         )

@@ -24,6 +24,8 @@ __all__ = ["simplify_outer_joins"]
 
 
 def simplify_outer_joins(operators: list[Operator], context: Context) -> list[Operator]:
+    if not any(isinstance(operator, Match) and operator.optional for operator in operators):
+        return operators
     ordering = (index for index, operator in enumerate(operators) if gives_order(operator))
     for index in reversed(range(0 if context.follows_order else next(ordering, len(operators)))):
         operator = operators[index]
