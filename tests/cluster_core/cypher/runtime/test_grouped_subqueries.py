@@ -13,6 +13,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouped_subplan
 from cluster_core.cypher.runtime.grouped_subplan import GroupedSubplan
 from cluster_core.cypher.runtime.pipeline import Subplan
+from tests.cluster_core.cypher.logical.rule_switch import without_rules
 from tests.cluster_core.cypher.town import STORAGES, plan_of, resample, rows_of
 from tests.cluster_core.single_node import single_node
 
@@ -142,7 +143,8 @@ async def test_a_limit_still_ends_a_huge_expansion_early(node, attempts):
     statement = """UNWIND range(1, 4) AS i MATCH (a:Dense) CALL (a) {
         MATCH (a)-[:ALL]->(b) WITH b MATCH (b)-[:ALL]->(c) WITH c MATCH (c)-[:ALL]->(d) WITH d
         MATCH (d)-[:ALL]->(e) WITH e MATCH (e)-[:ALL]->(f) RETURN f LIMIT 2 } RETURN count(f.k)"""
-    assert await rows_of(node, statement) == [[240]]
+    with without_rules("match_fusion"):
+        assert await rows_of(node, statement) == [[240]]
     assert [is_done for _, is_done in attempts] == [False] * len(attempts)
     assert 0 < len(attempts) < 10
 
