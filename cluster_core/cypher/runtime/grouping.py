@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from cluster_core.cypher.values import Datum
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, compute, hashed
 from cluster_core.cypher.comparison import equivalence_key
@@ -36,8 +37,10 @@ from cluster_core.cypher.runtime.vectors.flat import REPEATED_ROWS_MIN
 from cluster_core.cypher.sizes import scalars_weight, weight
 from cluster_core.graph.model.values import INT_MIN
 
-__all__ = ["DenseIds", "Grouper", "repeats_in"]
+__all__ = ["LONG_KEY_BYTES", "DenseIds", "Grouper", "repeats_in"]
 
+LONG_KEY_BYTES: Final = 512
+"""A list or map of this weight is examined once, however many rows have the same object."""
 _FEW_KEYS: Final = 500
 """Up to here, a dictionary is faster than the fixed cost of the numpy calls."""
 _DIRECT_SPAN_MIN: Final = 1 << 16
@@ -249,6 +252,8 @@ class _ColumnIds:
         """A vector of the domain, with at most one row."""
         self._objects: defaultdict[int, dict[Hashable, int]] = defaultdict(dict)
         self._object_count = 0
+        self._long: dict[int, tuple[Datum, int]] = {}
+        """The long values of the latest batch with their ids, by address. Rows often share one."""
 
     async def assign(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
         if type(vector) is Objects and len(vector) >= REPEATED_ROWS_MIN:
@@ -284,9 +289,18 @@ class _ColumnIds:
         shards, ids, firsts = self._objects, list[int](), list[int]()
         for begin in range(0, len(vector), BATCH):
             part = vector.take(np.arange(begin, min(begin + BATCH, len(vector))))
+            earlier, self._long = self._long, {}
             for value in part.values():
+                run.work += 1
+                if run.work > PAUSE_AFTER:
+                    await run.pause()
+                is_long = False
                 if type(value) in BULKY:
-                    run.examine(value)
+                    if known := self._long.get(id(value)) or earlier.get(id(value)):
+                        self._long[id(value)] = known
+                        ids.append(known[1])
+                        continue
+                    is_long = run.examine(value) >= LONG_KEY_BYTES and type(value) is not str
                 key, count = equivalence_key(value), self._object_count
                 ids.append(found := shards[hash(key) % _SHARDS].setdefault(key, count))
                 if found == count:
@@ -294,9 +308,9 @@ class _ColumnIds:
                     firsts.append(len(ids) - 1)
                     is_counted = self._counts_values or key is not value
                     self._keep(_OBJECT_KEY_BYTES + (run.held(value) if is_counted else 0))
-                run.work += 1
-                if run.work > PAUSE_AFTER:
-                    await run.pause()
+                if is_long:
+                    self._long[id(value)] = value, found
+        await run.spend(0)
         return np.array(ids, np.int64), np.array(firsts, np.int64)
 
     async def _of_strings(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:

@@ -22,12 +22,13 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from cluster_core.cypher.values import Datum
 from cluster_core.columns.arrays import VECTOR_ROWS, Array, compute
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
-from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
+from cluster_core.cypher.runtime.grouping import LONG_KEY_BYTES, DenseIds, repeats_in
 from cluster_core.cypher.runtime.operators.identities import Tie
 from cluster_core.cypher.runtime.operators.ranks import typed_ranks
 from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of, within
@@ -99,6 +100,12 @@ class Sort(BatchStage, BlockingStage):
     recent_bytes: int = 0
     runs: list[list[tuple[Any, ...]]] = field(default_factory=list)
     """The sorted runs of the key that is being ranked."""
+    long_keys: set[int] = field(default_factory=set)
+    """The addresses of the long lists and maps among the keys that are held."""
+
+    def release(self) -> None:
+        super().release()
+        self.long_keys.clear()
 
     def expressions(self) -> list[Evaluator]:
         return [key for key, _ in self.keys]
@@ -164,8 +171,11 @@ class Sort(BatchStage, BlockingStage):
             elif type(key) is Texts:
                 self.keep(key.buffer.size_bytes)
             for value in key.objects():
-                size = run.examine(value) if type(value) in BULKY else ITEM_BYTES
-                self.keep(size if type(value) is str or type(value) not in BULKY else 3 * size)
+                is_new = type(value) in BULKY and id(value) not in self.long_keys
+                size = run.examine(value) if is_new else ITEM_BYTES
+                if size >= LONG_KEY_BYTES and type(value) is not str:
+                    self.long_keys.add(id(value))
+                self.keep(3 * size if is_new and type(value) is not str else size)
                 await run.spend(1)
         before = self.kept_bytes
         await self.count_batch(batch)
@@ -237,14 +247,22 @@ class Sort(BatchStage, BlockingStage):
         if (ranks := await typed_ranks(run, parts)) is not None:
             return ranks
         merged: list[Iterator[tuple[tuple[Any, ...], int]]] = []
+        long: dict[int, tuple[Datum, int]] = {}
+        copies, originals = array("q"), array("q")
         for part in parts:
             for begin in range(0, len(part), BATCH):
                 values = part.take(np.arange(begin, min(begin + BATCH, len(part)))).values()
                 self.keep(_RANKED_BYTES * len(values))
-                keys = []
-                for value in values:
+                keys: list[tuple[Any, ...]] = []
+                for place, value in enumerate(values, count):
+                    if long and id(value) in long:
+                        copies.append(place)
+                        originals.append(long[id(value)][1])
+                        keys.append(())
+                        continue
                     if type(value) in BULKY:
-                        run.examine(value)
+                        if run.examine(value) >= LONG_KEY_BYTES and type(value) is not str:
+                            long[id(value)] = value, place
                         await run.spend(0)
                     keys.append(sort_key(value))
                 order = sorted(range(len(keys)), key=keys.__getitem__)
@@ -261,6 +279,8 @@ class Sort(BatchStage, BlockingStage):
             run.work += 3
             if run.work > PAUSE_AFTER:
                 await run.pause()
+        if copies:
+            ranks[np.asarray(copies)] = ranks.take(originals)
         self.runs.clear()
         self.keep(-_RANKED_BYTES * count)
         return ranks
