@@ -64,6 +64,17 @@ class Hint:
     properties: tuple[str, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class SemiJoin:
+    """A match of a query graph is needed only if one of these patterns of subqueries has one."""
+
+    patterns: list[Graph]
+    reads: set[int]
+    """The slots that they read but do not bind."""
+    proves: Expression | None
+    """The condition that such a match makes true, if that cannot fail."""
+
+
 @dataclass(slots=True)
 class Graph:
     """Query graph: the patterns of one ``MATCH``, with its ``WHERE``."""
@@ -82,6 +93,9 @@ class Graph:
     needs only the shortest paths of one link is in :attr:`Link.shortest` instead.
     """
     hints: list[Hint] = field(default_factory=list)
+    semi_joins: list[SemiJoin] = field(default_factory=list)
+    live: frozenset[int] | None = None
+    """If duplicate rows do not matter, the slots bound so far that later clauses read."""
 
     @property
     def link_conditions(self) -> list[Expression]:
@@ -134,6 +148,8 @@ class Nested(Expression):
     query: Query
     imports: list[Expression]
     """The slots of the enclosing query that the subquery reads."""
+    join_node: int | None = None
+    """If it is one pattern that imports nothing but one of its nodes, that node."""
 
 
 @dataclass(slots=True)
@@ -274,6 +290,8 @@ class CallSubquery(Clause):
     query: Query
     optional: bool
     batching: Batching | None
+    is_inline: bool = False
+    """A union of ``rules/separate_aggregation.py``, which runs for whole batches of rows."""
 
 
 @dataclass(slots=True)

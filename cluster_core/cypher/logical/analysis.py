@@ -10,12 +10,12 @@ from cluster_core.cypher.binder.bound_tree import Graph, Nested, NewRelationship
 from cluster_core.cypher.binder.expressions import has_guard, is_random, slots_of
 from cluster_core.cypher.logical.operators import (
     CallSubquery,
+    Deduplicate,
     Filter,
     Match,
     Operator,
     Projection,
     Query,
-    SemiJoin,
     Unwind,
 )
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
@@ -44,7 +44,7 @@ __all__ = [
 
 DISTANCE_MAX: Final = 32
 """A rule moves nothing across more operators, which keeps its time linear."""
-_READING: Final = (Match, Filter, Projection, Unwind, SemiJoin)
+_READING: Final = (Match, Filter, Projection, Unwind, Deduplicate)
 
 
 # Structure
@@ -62,6 +62,8 @@ def expressions_of(operator: Operator) -> list[Expression]:
             found = _in_graph(graph)
         case Filter(conditions):
             found = conditions
+        case Deduplicate(slots):
+            found = list(map(Slot, slots))
         case Projection():
             keys = operator.values if operator.is_grouping else operator.computed
             found = [
@@ -117,7 +119,7 @@ def nested_in(expressions: Iterable[Expression]) -> list[Nested]:
 
 
 def _children(operator: Operator) -> list[Operator]:
-    if isinstance(operator, CallSubquery | SemiJoin):
+    if isinstance(operator, CallSubquery):
         return operators_of(operator.query)
     return operator.clauses if isinstance(operator, bound_tree.Foreach) else []
 

@@ -20,7 +20,6 @@ from cluster_core.cypher.logical.operators import (
     Operator,
     Prefilter,
     Projection,
-    SemiJoin,
 )
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot
@@ -123,6 +122,4 @@ class _Prover:
                 )
             case Projection(skip=None, limit=None):
                 return all(map(self.gives, expressions_of(operator)))
-            case SemiJoin(query):
-                return all(map(self.runs, operators_of(query)))
         return False

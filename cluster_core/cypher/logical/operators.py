@@ -8,7 +8,7 @@ Operator          In relational terms
 ``Projection``    Map or aggregate, then distinct, sort and limit; each part may be absent
 ``Unwind``        Unnest
 ``CallSubquery``  Apply (a lateral join), over the union of its branches
-``SemiJoin``      Semi-join or anti-join
+``Deduplicate``   Distinct, which may leave duplicates
 ================  ============================================================================
 
 Writes, procedure calls and ``LOAD CSV`` are the bound tree's clauses, which no rule moves.
@@ -35,13 +35,13 @@ from cluster_core.cypher.parser.expressions import Expression
 
 __all__ = [
     "CallSubquery",
+    "Deduplicate",
     "Filter",
     "Match",
     "Operator",
     "Prefilter",
     "Projection",
     "Query",
-    "SemiJoin",
     "Unwind",
 ]
 
@@ -57,8 +57,7 @@ class Prefilter(Expression):
 
 
 @dataclass(slots=True)
-class SemiJoin(Clause):
-    """Keeps the rows for which ``query`` has a row; with ``anti``, those for which it has none."""
+class Deduplicate(Clause):
+    """May drop a row that has the same ``slots`` as an earlier one."""
 
-    query: Query
-    anti: bool = False
+    slots: list[int]

@@ -10,15 +10,15 @@ from cluster_core.cypher.logical.analysis import expressions_of, nested_in
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.operators import (
     CallSubquery,
+    Deduplicate,
     Filter,
     Match,
     Operator,
     Projection,
     Query,
-    SemiJoin,
     Unwind,
 )
-from cluster_core.cypher.parser.expressions import Binary, Call, Connective, Expression, Slot
+from cluster_core.cypher.parser.expressions import Binary, Call, Connective, Expression, Slot, Unary
 
 __all__ = ["printed"]
 
@@ -35,6 +35,8 @@ class _Printer(ExplainFormatter):
                 return f"{kind} {{ … }}"
             case Binary(operator, left, right):
                 return f"{self._operand(left)} {operator} {self._operand(right)}"
+            case Unary("NOT", operand) if nested_in([operand]):
+                return f"NOT {self._operand(operand)}"
             case Connective(operator, operands):
                 return f"({self.all_of(operands, f' {operator} ')})"
             case Call(name, arguments, distinct) if arguments or not expression.end:
@@ -51,10 +53,11 @@ class _Printer(ExplainFormatter):
                 yield indent + ("Union" if query.distinct else "UnionAll")
             for operator in branch:
                 yield indent + self._operator(operator)
-                if isinstance(operator, CallSubquery | SemiJoin):
+                if isinstance(operator, CallSubquery):
                     yield from self.lines(operator.query, indent + "  ")
                 for nested in nested_in(expressions_of(operator)):
-                    yield f"{indent}  {nested.kind}"
+                    on = "" if nested.join_node is None else f" on {self.name(nested.join_node)}"
+                    yield f"{indent}  {nested.kind}{on}"
                     yield from self.lines(nested.query, indent + "    ")
 
     def _operator(self, operator: Operator) -> str:
@@ -70,8 +73,8 @@ class _Printer(ExplainFormatter):
                 text += f" {self._assigned([(slot, source)])}"
             case CallSubquery(_, optional):
                 text = f"{'Optional' * optional}Apply"
-            case SemiJoin(anti=True):
-                text = "AntiJoin"
+            case Deduplicate(slots):
+                text += f" {self._names_of(slots)}"
             case CallProcedure(procedure):
                 text += f" {procedure.name}"
         return text
@@ -81,7 +84,13 @@ class _Printer(ExplainFormatter):
         parts = [f"({self.name(node)})" for node in graph.nodes if node not in linked]
         parts += ("shortest " * bool(link.shortest) + self.link(link) for link in graph.links)
         conditions = self.all_of(graph.conditions + graph.link_conditions, " AND ")
-        return ", ".join(parts) + (conditions and f" WHERE {conditions}")
+        text = ", ".join(parts) + (conditions and f" WHERE {conditions}")
+        for join in graph.semi_joins:
+            text += f" | {'SemiJoin' if join.proves else 'Candidates'} {self._names_of(join.reads)}"
+        return text if graph.live is None else f"{text} | Live {self._names_of(graph.live)}"
+
+    def _names_of(self, slots: Iterable[int]) -> str:
+        return ", ".join(map(self.name, sorted(slots))) or "nothing"
 
     def _projection(self, projection: Projection) -> str:
         name = (

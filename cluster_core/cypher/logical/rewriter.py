@@ -19,7 +19,7 @@ from cluster_core.cypher.logical.analysis import (
 from cluster_core.cypher.logical.context import Context, Rule
 from cluster_core.cypher.logical.demand import Demand, demand_at_end
 from cluster_core.cypher.logical.fallibility import can_raise
-from cluster_core.cypher.logical.operators import CallSubquery, Filter, Operator, Query, SemiJoin
+from cluster_core.cypher.logical.operators import CallSubquery, Filter, Operator, Query
 from cluster_core.cypher.logical.paging import stabilize_pages
 from cluster_core.cypher.logical.rules import RULES
 
@@ -73,8 +73,6 @@ def _subqueries(operator: Operator) -> Iterator[tuple[Query, Demand]]:
     for nested in nested_in(expressions_of(operator)):
         yield nested.query, any_row if nested.kind == "EXISTS" else Demand()
     match operator:
-        case SemiJoin(query):
-            yield query, any_row
         case CallSubquery(query):
             yield query, demand_at_end(query)
         case Foreach():

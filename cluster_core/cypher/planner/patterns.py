@@ -25,6 +25,7 @@ from cluster_core.cypher.planner.optimizer import Follow, Move, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import plan_step, split_body
 from cluster_core.cypher.planner.selectors import plan_selection
+from cluster_core.cypher.planner.semi_joins import plan_from_subquery
 from cluster_core.cypher.runtime.cached.expand import (
     CachedConnect,
     CachedDegree,
@@ -57,6 +58,10 @@ __all__ = ["Supply", "plan_graph"]
 _ACCESS_NAMES: Final = {"scan": "Scan", "seek": "Join", "hash": "HashJoin", "union": "UnionSeek"}
 _PUSHED_MAX: Final = 16
 _FIRST_PAGE_MIN: Final = 16
+_DEGREE_ROWS_MIN: Final = 16
+_FAN_OUT_MIN: Final = 3
+_SPARED_ROWS_MIN: Final = 5_000
+"""Deduplication pays only before rows multiply so often; on the cache, to so many."""
 _PRUNED_STEPS_MIN: Final = 3
 """A search after an enumerated prefix pays only if the bounds differ by so many steps."""
 _SORTED_ROWS_MAX: Final = 50_000
@@ -88,6 +93,8 @@ def plan_graph(
     if graph.selector is not None:
         plan_selection(graph, graph.selector, builder, plan_graph)
         return Supply()
+    if graph.semi_joins and (supply := plan_from_subquery(graph, builder, demand, plan_graph)):
+        return supply
     planner = _CachedGraphPlanner if builder.statement.is_cached else _GraphPlanner
     return planner(graph, builder, demand).plan(merging)
 
@@ -105,11 +112,15 @@ class _GraphPlanner:
         self.leader = min(graph.declares & builder.statement.segment_slots.keys(), default=None)
         """The slot whose scan order the rows should have (``paging.py``)."""
         self.fan_out = 1.0
+        self.input_rows = builder.rows
+        """The estimated input of the current move."""
         self.pending = self.pattern.conditions
         each = replace(graph, links=self.pattern.links).link_conditions
         self.needed_by_links = set().union(*map(slots_of, each))
         self.paths = [path for path in graph.paths if self._is_wanted(path.slot)]
         self.walked: list[Link] = []
+        self.dead: set[int] = set()
+        """The nodes that cause no duplicate rows, as they are unique or were deduplicated."""
         self.supply = Supply(demand.counted)
         self.error_slot: int | None = None
         """Set while rows may carry a deferred error (:class:`PatternFilter`)."""
@@ -136,10 +147,12 @@ class _GraphPlanner:
         builder.statement.cost += share * sum(it.cost for it in moves if it.is_point_read)
         builder.statement.count_scan(share * sum(it.cost for it in moves if not it.is_point_read))
         self._settle(builder.rows)
-        for move in moves:
-            builder.rows = move.found
+        for index, move in enumerate(moves):
+            self._deduplicate(moves[index:])
+            self.input_rows, builder.rows = builder.rows, move.found
             if isinstance(move.what, Find):
                 self._find(move.what)
+                self.dead |= move.binds if move.found <= 1 else set()
             else:
                 builder.statement.count_hop(move.what.link)
                 self._follow(move.what, last=move is moves[-1])
@@ -190,6 +203,26 @@ class _GraphPlanner:
         self.builder.add("Segments", self.formatter.name(leader), stage)
 
     # Slot liveness
+
+    def _deduplicate(self, later: list[Move]) -> None:
+        """Drop the rows that differ only in nodes that nothing reads any more."""
+        graph, builder = self.pattern.graph, self.builder
+        if graph.live is None or not self.walked or self.demand.first is not None:
+            return
+        if graph.paths or self.error_slot is not None or self._overlaps_later(self.walked[-1]):
+            return
+        live = {*graph.live, *self.needed_by_links}
+        live.update(*(slots_of(condition.expression) for condition in self.pending))
+        for link in self.pattern.links:
+            if link not in self.walked:
+                live.update((link.left, link.slot, link.right))
+            elif self._overlaps_later(link):
+                live.add(link.slot)
+        dead = graph.declares.intersection(graph.nodes) - self.unbound - live
+        rows_min = max(_FAN_OUT_MIN * builder.rows, _SPARED_ROWS_MIN * builder.statement.is_cached)
+        if dead - self.dead and max(move.found for move in later) >= rows_min:
+            self.dead = dead
+            builder.deduplicate(live - self.unbound)
 
     def _is_consumed(self, slot: int) -> bool:
         """Return True if a later clause needs more of the slot than its least length."""
@@ -486,15 +519,25 @@ class _GraphPlanner:
                     expand.Connect, replace(way, slot=link.slot), self.builder.statement.writes
                 ),
             )
-        elif self.demand.counted and last and self._is_unreferenced(way):
-            self.supply = Supply(True, times := self.builder.statement.slot())
-            self._add("CountRelationships", follow, partial(expand.Degree, way, times))
+        elif last and self._may_count(way) and self._is_unreferenced(way):
+            self._add("CountRelationships", follow, partial(expand.Degree, way, self._times()))
         elif self.demand.counted_node == way.far and last and self._is_unreferenced(way):
             self.supply = Supply(as_set=True)
             stage = partial(expand.FarEnds, way, not self.demand.slots, self.error_slot)
             self._add("CountEnds", follow, stage)
         else:
             self._add("Expand", follow, self._expansion(way))
+
+    def _may_count(self, way: HopSpec) -> bool:
+        """A degree also tells if a hop exists. For a few rows, an expansion may end sooner."""
+        is_test = self.demand.distinct and self.demand.counted_node != way.far
+        return self.demand.counted or (is_test and self.input_rows >= _DEGREE_ROWS_MIN)
+
+    def _times(self) -> int:
+        """Return a slot for the multiplicity of the rows."""
+        times = self.builder.statement.slot()
+        self.supply = Supply(True, times) if self.demand.counted else self.supply
+        return times
 
     def _expansion(self, way: HopSpec) -> partial[Any]:
         """In a write, join on equalities with values of the row: many rows may share a hub."""
@@ -726,13 +769,12 @@ class _CachedGraphPlanner(_GraphPlanner):
         statement = self.builder.statement
         if way.closes:
             self._add("ExpandInto", follow, partial(CachedConnect, way))
-        elif self.demand.counted and last and self._is_only_counted(follow.link, way):
+        elif last and self._may_count(way) and self._is_only_counted(follow.link, way):
             conditions, self.pending = sorted(self.pending, key=lambda it: it.may_fail), []
             expressions = [it.expression for it in conditions]
             condition = conjunction(expressions, self.builder) if conditions else None
-            self.supply = Supply(True, times := statement.slot())
             where = self.formatter.all_of(expressions, " AND ")
-            stage = partial(CachedDegree, way, times, condition)
+            stage = partial(CachedDegree, way, self._times(), condition)
             self._add("CountRelationships", follow, stage, f" WHERE {where}" if where else "")
         else:
             in_order = statement.has_order

@@ -16,6 +16,7 @@ from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.planner.cardinality import Estimates
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
+from cluster_core.cypher.runtime.operators.deduplication import Deduplicate
 from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.cypher.values import Kind
@@ -26,6 +27,7 @@ __all__ = ["Demand", "PlanBuilder", "Statement"]
 _FIRST_HOP_COST: Final = 100
 _HOP_GROWTH: Final = 10
 _HOPS_COUNTED: Final = 3
+_DEDUPLICATED_ROWS_MIN: Final = 32
 
 
 @dataclass(slots=True)
@@ -62,6 +64,7 @@ class Statement:
     spared_cost: float = 0.0
     """The further cost if a ``LIMIT`` is never reached."""
     hops: int = 0
+    priced_subqueries: int = 0
     has_order: bool = False
     """An operator planned so far produces its rows in an order that the client may rely on."""
     scan_starts: list[int] = field(default_factory=list)
@@ -107,6 +110,8 @@ class PlanBuilder:
     """The tag of the :class:`BatchedSubplan` that this pipeline belongs to."""
     feeds_writes: bool = False
     """The rows may reach a write, where the last one wins, so patterns keep their order."""
+    tag: int | None = None
+    """The :attr:`Subplan.tag`, if an operator has needed it."""
 
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
@@ -130,8 +135,23 @@ class PlanBuilder:
         self.inner.append(builder.operators)
         return builder
 
+    @property
+    def may_deduplicate(self) -> bool:
+        """Few rows are not worth it, and a path that is not built cannot be compared."""
+        return self.rows >= _DEDUPLICATED_ROWS_MIN and not self.statement.lengths
+
+    def deduplicate(self, slots: Iterable[int]) -> None:
+        if self.may_deduplicate:
+            details = ", ".join(map(self.statement.formatter.name, keys := sorted(slots)))
+            self.add("Deduplicate", details, partial(Deduplicate, keys, self.tag_slot()))
+
+    def tag_slot(self) -> int:
+        if self.tag is None:
+            self.tag = self.statement.slot()
+        return self.tag
+
     def subplan(self) -> Subplan:
         if self.order_slot is not None:
             return BatchedSubplan(self.operators, self.order_slot, False)
         by_row = all(operator.stage.by_row for operator in self.operators)
-        return Subplan(self.operators, self.statement.slot(), by_row)
+        return Subplan(self.operators, self.tag_slot(), by_row)

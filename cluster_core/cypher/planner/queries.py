@@ -12,12 +12,12 @@ from typing import Any, Final
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
-from cluster_core.cypher.logical.analysis import slots_read
+from cluster_core.cypher.logical.analysis import is_pure, is_repeatable, slots_read
 from cluster_core.cypher.logical.demand import demand_at_end, demands_on
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
-from cluster_core.cypher.logical.operators import SemiJoin
+from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.parser.expressions import (
     Call,
@@ -26,7 +26,6 @@ from cluster_core.cypher.parser.expressions import (
     ListOf,
     MapOf,
     Slot,
-    Unary,
 )
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
@@ -40,8 +39,9 @@ from cluster_core.cypher.planner.projections import (
     plan_filter,
     plan_projection,
 )
+from cluster_core.cypher.planner.semi_joins import hashed_if_cheaper
 from cluster_core.cypher.planner.sniffing import PlanVariants, Probe
-from cluster_core.cypher.planner.subplans import UNBOUNDED, subplan_of
+from cluster_core.cypher.planner.subplans import sharing_key, subplan_of, subplan_of_exists
 from cluster_core.cypher.procedures.signatures import graph_scan_cost
 from cluster_core.cypher.runtime.cached.fragments import Scatter
 from cluster_core.cypher.runtime.expressions import evaluators
@@ -52,6 +52,7 @@ from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.merge import KeyedMerge, Merge
 from cluster_core.cypher.runtime.operators.procedure_calls import CallInTransactions, ProcedureCall
 from cluster_core.cypher.runtime.pipeline import Pipeline
+from cluster_core.cypher.runtime.uncorrelated import SharedSubplan, SharedValue
 from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_fragment", "plan_statement", "with_variants"]
@@ -221,7 +222,7 @@ def _in_turn(
             _clause(clause, builder)
         elif clause.optional:
             plan_graph(clause.graph, inner := builder.branch(), demand.of_set())
-            _apply("Optional", inner, builder)
+            _apply("Optional", inner, builder, clause)
         elif isinstance(following, bound_tree.Projection):
             supply = plan_graph(clause.graph, builder, demand_of(following, clause.graph, demand))
         else:
@@ -235,8 +236,8 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
     match clause:
         case bound_tree.Filter():
             plan_filter(clause.conditions, builder)
-        case SemiJoin():
-            _semi_join(clause, builder)
+        case Deduplicate():
+            builder.deduplicate(clause.slots)
         case bound_tree.Unwind():
             _unwind(clause.source, clause.slot, builder)
         case bound_tree.LoadCsv():
@@ -263,11 +264,6 @@ def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
             _procedure(clause, builder)
 
 
-def _semi_join(join: SemiJoin, builder: PlanBuilder) -> None:
-    exists = bound_tree.Nested("EXISTS", join.query, list(map(Slot, sorted(slots_read(join)))))
-    plan_filter([Unary("NOT", exists) if join.anti else exists], builder)
-
-
 def _unwind(source: Expression, slot: int, builder: PlanBuilder) -> None:
     builder.statement.has_order = True
     evaluator: Evaluator
@@ -291,16 +287,18 @@ def _load_csv(clause: bound_tree.LoadCsv, builder: PlanBuilder) -> None:
     )
 
 
-def _apply(
-    name: str, inner: PlanBuilder, builder: PlanBuilder, call: bound_tree.CallSubquery | None = None
-) -> None:
-    """Add the subplan of a read-only ``call``, or else of an optional pattern or procedure."""
+def _apply(name: str, inner: PlanBuilder, builder: PlanBuilder, clause: bound_tree.Clause) -> None:
+    """Add the subplan of a read-only ``CALL``, or of an optional pattern or procedure."""
+    call = clause if isinstance(clause, bound_tree.CallSubquery) else None
     returns, optional = (bool(call.query.columns), call.optional) if call else (True, True)
     subplan = subplan_of(call.query, inner) if call else inner.subplan()
+    if is_shared := builder.rows > 1 and not slots_read(clause) and is_pure(clause):
+        key = sharing_key(builder)
+        subplan = SharedSubplan(subplan.pipeline, subplan.tag, subplan.together, subplan, key)
     application = calls.Application(subplan, returns, optional)
     builder.rows = max(inner.rows, builder.rows * optional) if returns else builder.rows
     stage = partial(calls.Apply, application, builder.statement.has_order)
-    builder.add(name, "", stage)
+    builder.add(name, "once" * is_shared, stage)
 
 
 def _creation(
@@ -404,6 +402,10 @@ def _foreach(foreach: bound_tree.Foreach, builder: PlanBuilder) -> None:
 
 
 def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Demand) -> None:
+    if call.is_inline:  # an empty branch only supplies the rows that the others deduplicate
+        branches = [branch for branch in call.query.branches if branch or builder.may_deduplicate]
+        _query(replace(call.query, branches=branches), builder, demand)
+        return
     batched = call.query.writes and builder.statement.dependencies.is_batchable(call.query)
     inner, returns = builder.branch(batched=batched), bool(call.query.columns)
     inner.feeds_writes = builder.feeds_writes
@@ -444,19 +446,23 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         application = calls.Application(inner.subplan(), True, call.optional)
         builder.add("Apply", "", partial(calls.ApplyWrites, application))
     elif wrapped:
-        _apply("Optional", inner, builder)
+        _apply("Optional", inner, builder, call)
 
 
 def _nested(nested: bound_tree.Nested, builder: PlanBuilder) -> Evaluator:
     inner, query = builder.branch(), nested.query
+    evaluator: Evaluator
+    if is_shared := not nested.imports and is_repeatable(query):
+        inner.rows = inner.inputs = 1.0
     if nested.kind == "COUNT":
         supply = _query(query, inner, Demand(frozenset(), counted=True))
-        return evaluators.Count(subplan_of(query, inner), supply.times)
-    if nested.kind != "EXISTS":
+        evaluator = evaluators.Count(subplan_of(query, inner), supply.times)
+    elif nested.kind == "EXISTS":
+        _query(query, inner, Demand(frozenset(), distinct=True, first=1))
+        exists = evaluators.Exists(subplan_of_exists(query, inner))
+        evaluator = hashed_if_cheaper(nested, exists, builder, plan_graph)
+    else:
         _query(query, inner, Demand())
         (slot,) = query.columns.values()
-        return evaluators.Collect(subplan_of(query, inner), slot, nested.kind == "FIRST")
-    _query(query, inner, Demand(frozenset(), distinct=True, first=1))
-    if not all(it.stage.by_row and it.stage not in UNBOUNDED for it in inner.operators):
-        inner.add("Limit", "LIMIT 1", partial(rows.Window, None, amount_of(Constant(1), "", inner)))
-    return evaluators.Exists(subplan_of(query, inner))
+        evaluator = evaluators.Collect(subplan_of(query, inner), slot, nested.kind == "FIRST")
+    return SharedValue(evaluator, sharing_key(builder)) if is_shared else evaluator

@@ -59,6 +59,7 @@ _PARAMETER_ROWS_MAX: Final = 50_000
 """Collecting so many identities takes about 4 ms. Further rows are weighed like other values."""
 _VECTOR_SHARE: Final = 16
 """The values of one vector may take one in so many bytes of the statement's memory."""
+_SPARE_SHARE: Final = 8
 WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
 
 
@@ -132,6 +133,8 @@ class ExecutionContext:
         """For each operator that is running a subplan, tests whether it has counted a value."""
         self.charge_group: Callable[[int], None] | None = None
         """Counts work against the budget of the grouped subplan that is running, if any."""
+        self.subqueries: dict[int, Any] = {}
+        """The state that a subquery keeps outside its pipelines, by a slot of its own."""
         self.governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None
@@ -163,6 +166,12 @@ class ExecutionContext:
     def batch_rows(self) -> int:
         """The length of the longest batch that an operator may build."""
         return min(self.limits.cypher_memory_bytes_max // _BYTES_PER_BATCH_ROW, VECTOR_ROWS)
+
+    @property
+    def spare_bytes(self) -> int:
+        """The memory for a shortcut that the statement can do without."""
+        held = self.kept_bytes + self.passing_bytes + self.governor.outer_bytes
+        return (self.limits.cypher_memory_bytes_max - held) // _SPARE_SHARE
 
     @cached_property
     def parameter_ids(self) -> frozenset[int]:
@@ -256,6 +265,7 @@ class ExecutionContext:
             raise BatchTooLong
 
     def close(self) -> None:
+        self.subqueries.clear()
         if self._claimed_bytes:
             self._reservation.release()
         if self.view is not None:

@@ -10,7 +10,7 @@ discarded and smaller groups are tried. A single row has no budget and streams i
 results and errors are those of running row by row. The subquery must have no side effects.
 
 Each row has its own pipeline if the subquery is random, calls a procedure, reads an index in order,
-or limits a scan or a variable-length pattern without sorting it.
+or limits a search that may take many steps for each row that it yields.
 """
 
 from __future__ import annotations

@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.cypher.values import Datum
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, compute, hashed
 from cluster_core.cypher.comparison import equivalence_key
@@ -35,6 +34,7 @@ from cluster_core.cypher.runtime.vectors import (
 )
 from cluster_core.cypher.runtime.vectors.flat import REPEATED_ROWS_MIN
 from cluster_core.cypher.sizes import scalars_weight, weight
+from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import INT_MIN
 
 __all__ = ["LONG_KEY_BYTES", "DenseIds", "Grouper", "repeats_in"]

@@ -77,7 +77,8 @@ class OuterRows(NamedTuple):
     def owners(self, batch: Batch) -> Array:
         return integers(batch.column(self.tag))
 
-    def ranks(self, owners: Array) -> Array:
+    @staticmethod
+    def ranks(owners: Array) -> Array:
         """Return for each row the number of earlier rows with the same owner."""
         counts, order = np.bincount(owners), owners.argsort(kind="stable")
         ranks = np.empty_like(order)

@@ -9,7 +9,7 @@ from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.logical.analysis import DISTANCE_MAX, is_barrier, slots_read
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import is_trivial
-from cluster_core.cypher.logical.operators import Filter, Operator, Projection, SemiJoin
+from cluster_core.cypher.logical.operators import Filter, Operator, Projection
 from cluster_core.cypher.parser.expressions import Call
 
 __all__ = ["project_late"]
@@ -62,4 +62,4 @@ def _offsets(slots: set[int], run: list[Operator]) -> dict[int, int]:
 def _drops_rows(operator: Operator) -> bool:
     if isinstance(operator, Projection):
         return operator.has_window
-    return isinstance(operator, Filter | SemiJoin)
+    return isinstance(operator, Filter)

@@ -35,15 +35,16 @@ __all__ = [
     "CachedExpand",
     "HopStage",
     "is_untraversed",
+    "node_numbers",
 ]
 
 
-def _node_numbers(view: GraphView, vector: Vector) -> Array:
+def node_numbers(view: GraphView, vector: Vector) -> Array:
     """Return the number of each node, and 0 for null. Raises a type error for other values."""
     if type(vector) is Nodes:
         return vector.codes
     if type(vector) is Scalar and len(vector) > 1:
-        return _node_numbers(view, Scalar(vector.value, 1)).repeat(len(vector))
+        return node_numbers(view, Scalar(vector.value, 1)).repeat(len(vector))
     values = vector.values()
     is_node = [type(it) is Node or refuse_unless_null(it) for it in values]
     numbers = np.zeros(len(values), np.int64)
@@ -82,7 +83,7 @@ class HopStage(BatchStage):
         view, way, rows = self.run.graph, self.way, batch.columnar()
         for slot in (way.near, way.far) if way.closes else (way.near,):
             if len(rows):
-                numbers = _node_numbers(view, column := rows.column(slot))
+                numbers = node_numbers(view, column := rows.column(slot))
                 if type(column) is not Nodes:
                     rows.set(slot, Nodes(numbers, view))
                     await self.run.spend(len(rows))
@@ -92,7 +93,7 @@ class HopStage(BatchStage):
         return rows, self.numbers(rows, way.near), traversal
 
     def numbers(self, rows: ColumnBatch, slot: int) -> Array:
-        return _node_numbers(self.run.graph, rows.column(slot)) if len(rows) else EMPTY
+        return node_numbers(self.run.graph, rows.column(slot)) if len(rows) else EMPTY
 
     def followed(self, rows: ColumnBatch, hops: Hops) -> Batch:
         """Return one row for each hop that repeats no relationship of its row."""

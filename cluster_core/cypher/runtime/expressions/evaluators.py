@@ -261,7 +261,7 @@ class Exists(_Subquery):
     """A semi-join, or under ``NOT`` an anti-join."""
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
-        found = np.zeros(len(batch), np.bool_)
+        found = run.subqueries[self.subplan.tag] = np.zeros(len(batch), np.bool_)
         async with aclosing(self.subplan.flow(run, batch)) as outputs:
             async for output in outputs:
                 found[vectors.integers(output.column(self.subplan.tag))] = True

@@ -23,7 +23,7 @@ from cluster_core.cypher.runtime.pipeline import (
     BatchStage,
     BlockingStage,
 )
-from cluster_core.cypher.runtime.vectors import Numbers, Vector, concatenated, integers
+from cluster_core.cypher.runtime.vectors import Numbers, Vector, concatenated, integers, is_null
 
 __all__ = ["AggregateCall", "Aggregation", "Group", "RowCount", "Union"]
 
@@ -123,6 +123,8 @@ class Group(BatchStage, BlockingStage):
     async def _fold(
         self, call: AggregateCall, state: State, groups: Array, arguments: list[Vector]
     ) -> None:
+        if is_null(arguments[0]) and isinstance(call.function, Aggregate):
+            return  # it is ignored, and would turn a state of arrays into objects
         if call.distinct:
             keys = [Numbers(groups), arguments[0]] if self.has_groups else arguments[:1]
             _, firsts = await self.seen[id(call)].assign(self.run, keys)

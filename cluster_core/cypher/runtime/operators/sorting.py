@@ -22,7 +22,6 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.cypher.values import Datum
 from cluster_core.columns.arrays import VECTOR_ROWS, Array, compute
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
@@ -48,6 +47,7 @@ from cluster_core.cypher.runtime.vectors import (
     temporals_of,
 )
 from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.values import Datum
 
 __all__ = ["Block", "Sort"]
 

@@ -101,7 +101,8 @@ def attempts(monkeypatch):
         return done
 
     monkeypatch.setattr(GroupedSubplan, "_attempt", recording)
-    return tried
+    with without_rules("existence_tests"):  # it leaves some EXISTS nothing to sort
+        yield tried
 
 
 async def outcome(node, statement, **parameters):

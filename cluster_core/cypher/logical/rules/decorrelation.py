@@ -1,0 +1,102 @@
+"""Decorrelation: finds the subqueries whose pattern can be matched without the node they test.
+
+A condition such as ``EXISTS { (a)-->(b {id: 1}) }`` holds only for the nodes ``a`` of its pattern's
+matches. The rule records that as a :class:`SemiJoin` of the pattern that binds ``a``, and
+``planner/semi_joins.py`` decides by cost on which side to start.
+
+An ``EXISTS`` in any other place, such as under ``NOT``, gets a ``join_node`` for a hash join.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Graph, Nested, SemiJoin
+from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.logical.analysis import expressions_of, is_barrier, nested_in, slots_read
+from cluster_core.cypher.logical.context import Context
+from cluster_core.cypher.logical.fallibility import can_raise
+from cluster_core.cypher.logical.operators import Filter, Match, Operator, Projection
+from cluster_core.cypher.logical.rules.existence_tests import count_comparison
+from cluster_core.cypher.parser.expressions import Connective, Expression, Quantifier
+
+__all__ = ["decorrelate"]
+
+_JOINS_MAX: Final = 4
+"""The semi-joins of one pattern that are priced."""
+
+
+def decorrelate(operators: list[Operator], context: Context) -> list[Operator]:
+    for index, operator in enumerate(operators if len(context.info.queries) > 1 else ()):
+        for subquery in nested_in(expressions_of(operator)):
+            graph, imports = _only_pattern(subquery), slots_of(subquery)
+            if graph is not None and len(imports) == 1 and imports.issubset(graph.nodes):
+                (subquery.join_node,) = imports
+        if not isinstance(operator, Match) or operator.graph.hints or operator.graph.selector:
+            continue
+        if not is_barrier(operator):
+            later = [] if operator.optional else _next_conditions(operators[index + 1 : index + 2])
+            operator.graph.semi_joins = list(_joins(operator.graph, later, context))[:_JOINS_MAX]
+    return operators
+
+
+def _next_conditions(later: list[Operator]) -> list[Expression]:
+    """Return those of a ``WITH * WHERE`` that could not move into the pattern before it."""
+    match later:
+        case [Filter(conditions) as test] if not is_barrier(test):
+            return conditions
+    return []
+
+
+def _joins(graph: Graph, later: list[Expression], context: Context) -> Iterator[SemiJoin]:
+    for condition in graph.conditions + later:
+        if patterns := _required(condition):
+            reads = set().union(*(slots_read(Match(pattern)) for pattern in patterns))
+            is_exact = _only_pattern(condition) is not None and not (
+                context.info.writes or can_raise(condition, context.info)
+            )
+            yield SemiJoin(patterns, reads, condition if is_exact else None)
+
+
+def _required(condition: Expression) -> list[Graph]:
+    """Return patterns of which one has a match whenever ``condition`` is true, if any are known."""
+    match condition:
+        case Nested("EXISTS"):
+            return _first_patterns(condition)
+        case Quantifier("any" | "single", _, Nested("COLLECT") as subquery):
+            return _first_patterns(subquery)
+        case Connective("AND", operands):
+            return next(filter(None, map(_required, operands)), [])
+        case Connective("OR", operands) if all(each := list(map(_required, operands))):
+            return [pattern for patterns in each for pattern in patterns]
+    if (comparison := count_comparison(condition)) is None:
+        return []
+    subquery, _, holds = comparison
+    return [] if holds(0) else _first_patterns(subquery)
+
+
+def _first_patterns(subquery: Nested) -> list[Graph]:
+    """Return the first pattern of each branch, if none has a row without a match of that."""
+    patterns = []
+    for branch in subquery.query.branches:
+        match branch:
+            case [Match(graph, optional=False) as first, *rest] if not (
+                graph.selector
+                or any(link.shortest for link in graph.links)
+                or any(slots_of(step) & slots_of(subquery) for step in graph.link_conditions)
+                or any(isinstance(later, Projection) and later.aggregates for later in rest)
+                or is_barrier(first)
+            ):
+                patterns.append(graph)
+            case _:
+                return []
+    return patterns
+
+
+def _only_pattern(condition: Expression) -> Graph | None:
+    """Return the pattern of an ``EXISTS`` that consists of nothing else."""
+    match condition:
+        case Nested("EXISTS", query) if list(map(len, query.branches)) == [1]:
+            return next(iter(_first_patterns(condition)), None)
+    return None
