@@ -48,12 +48,15 @@ class Kotoba:
         self._has_cache = cache_bytes != 0
 
     def load(self, tables: Sequence[Table]) -> None:
+        self.import_tables(tables)
+        self.constrain("Customer")
+
+    def import_tables(self, tables: Sequence[Table]) -> None:
         options = []
         for table in tables:
             file = write_csv(self.cluster.folder / f"{table.name}.csv", _import_rows(table))
             options += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
         self.bulk_load(options)
-        self.constrain("Customer")
 
     def start(self) -> None:
         self.cluster.start()
@@ -130,13 +133,13 @@ class KotobaOverBolt(Kotoba):
     def __init__(self, folder: Path, servers: int, cache_bytes: int | None) -> None:
         port = free_run(servers)
         super().__init__(folder, servers, cache_bytes, bolt_port=port)
-        self._bolt = Bolt(f"{HOST}:{port}")
+        self.bolt = Bolt(f"{HOST}:{port}")
 
     def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:
-        return self._bolt.execute(text, parameters)
+        return self.bolt.execute(text, parameters)
 
     def close(self) -> None:
-        self._bolt.close()
+        self.bolt.close()
         super().close()
 
 

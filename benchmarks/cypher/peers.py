@@ -29,10 +29,15 @@ from kotoba_server.daemon.dev_cluster import HOST, free_ports
 __all__ = ["ArcadeDB", "Neo4j", "installed_peers", "installed_servers", "warm_jvm"]
 
 _LADYBUG_TYPES: Final = {int: "INT64", float: "DOUBLE", str: "STRING"}
-_NEO4J_CONVERSIONS: Final = {int: "toInteger", float: "toFloat", str: "toString"}
 _WARM_UP_ROUND_CPU_S: Final = 15.0
 _WARM_UP_ROUNDS_MAX: Final = 20
 _COMPILING_SHARE_MAX: Final = 0.2
+_NEO4J_CONVERSIONS: Final = {
+    int: "toInteger({})",
+    float: "toFloat({})",
+    str: "{}",
+    list: "toFloatList(split({}, ';'))",
+}
 _PASSWORD: Final = "benchmark-on-loopback"
 _START_S: Final = 120.0
 
@@ -52,13 +57,15 @@ def installed_peers() -> dict[str, Callable[[Path], Database]]:
     return {**installed_servers(), **({"Ladybug": Ladybug} if find_spec(Ladybug.package) else {})}
 
 
-def warm_jvm(database: Database, work: Callable[[], object]) -> None:
+def warm_jvm(
+    database: Database, work: Callable[[], object], rounds_max: int = _WARM_UP_ROUNDS_MAX
+) -> None:
     """Repeat ``work`` on a peer that runs on a JVM, until its JIT compilers have little to do."""
     if not isinstance(database, Neo4j | ArcadeDB):
         return
     name, pid = type(database).__name__, database.pid
     say(f"warming up {name}")
-    for _ in range(_WARM_UP_ROUNDS_MAX):
+    for _ in range(rounds_max):
         total_s, compiling_s = process_cpu_s(pid), threads_cpu_s(pid, "Compiler")
         while (used_s := process_cpu_s(pid) - total_s) < _WARM_UP_ROUND_CPU_S:
             work()
@@ -107,7 +114,7 @@ class Neo4j:
 
 def _load_statement(table: Table) -> str:
     properties = ", ".join(
-        f"{name}: {_NEO4J_CONVERSIONS[kind]}(row[{column}])"
+        f"{name}: " + _NEO4J_CONVERSIONS[kind].format(f"row[{column}]")
         for column, (name, kind) in enumerate(table.properties.items(), start=len(table.ends))
     )
     write = f"CREATE (:{table.name} {{{properties}}})"

@@ -1,0 +1,142 @@
+"""Loads and measures one database at a time, so that neither takes CPU from the other.
+
+A run is one explicit transaction through Neo4j's driver, with parameters of its own. Writes come
+last, and commit. Neo4j's JVM is warmed up with transactions that are rolled back.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from statistics import median
+from typing import Final
+
+import neo4j
+from neo4j.exceptions import Neo4jError
+from neo4j.graph import Entity
+
+from benchmarks.command import say
+from benchmarks.cypher.database import Bolt
+from benchmarks.cypher.kotoba import KotobaOverBolt
+from benchmarks.cypher.peers import Neo4j, warm_jvm
+from benchmarks.libraries.graph import INDEXES, generate, parameters
+from benchmarks.libraries.statements import Statement
+
+__all__ = ["Results", "Series", "canonical", "measure_kotoba", "measure_neo4j"]
+
+_RUNS: Final = 10
+_READ_S: Final = 2.0
+"""A read ends early once its repetitions have taken this long."""
+_TIMEOUT_S: Final = 20
+_WARM_UP_ROUNDS_MAX: Final = 6
+_INDEXING_S: Final = 1_800
+
+
+@dataclass(slots=True)
+class Series:
+    """The runs of one statement in one database."""
+
+    times_ms: list[float] = field(default_factory=list)
+    answers: list[object] = field(default_factory=list)
+    error: str | None = None
+
+    @property
+    def median_ms(self) -> float:
+        """The first run, which plans the statement and fills caches, is left out."""
+        return median(self.times_ms[1:])
+
+
+Results = dict[Statement, Series]
+
+
+def measure_kotoba(
+    statements: Sequence[Statement], scale: float, folder: Path, servers: int
+) -> Results:
+    say("loading Kotoba")
+    with closing(KotobaOverBolt(folder, servers, None)) as database:
+        database.import_tables(generate(scale))
+        _create_indexes(database.bolt)
+        return {statement: _measure(database.bolt, statement, scale) for statement in statements}
+
+
+def measure_neo4j(statements: Sequence[Statement], scale: float, folder: Path) -> Results:
+    statements = [statement for statement in statements if statement.has_peer]
+    if not statements:
+        return {}
+    turns = count(_RUNS)
+
+    def rehearse() -> None:
+        for statement in statements:
+            end = time.monotonic() + 0.2
+            with suppress(Neo4jError):  # the measurement reports it
+                while time.monotonic() < end:
+                    _run(database.bolt, statement, next(turns), scale, commit=False)
+
+    say("loading Neo4j")
+    with closing(Neo4j(folder)) as database:
+        database.load(generate(scale))
+        _create_indexes(database.bolt)
+        warm_jvm(database, rehearse, _WARM_UP_ROUNDS_MAX)
+        return {statement: _measure(database.bolt, statement, scale) for statement in statements}
+
+
+def _create_indexes(bolt: Bolt) -> None:
+    say("building indexes")
+    for text in INDEXES:
+        bolt.execute(text, {})
+    deadline = time.monotonic() + _INDEXING_S
+    while pending := bolt.execute("SHOW INDEXES YIELD name, state WHERE state <> 'ONLINE'", {}):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"these indexes were not built: {pending}")
+        time.sleep(0.5)
+
+
+def _measure(bolt: Bolt, statement: Statement, scale: float) -> Series:
+    say(statement.name)
+    series = Series()
+    try:
+        for turn in range(_RUNS):
+            took_ms, answer = _run(bolt, statement, turn, scale, commit=True)
+            series.times_ms.append(took_ms)
+            series.answers.append(answer)
+            if not statement.writes and sum(series.times_ms[1:]) > 1_000 * _READ_S:
+                break
+    except Neo4jError as error:
+        series.error = f"{error.code}: {error.message}"
+    return series
+
+
+def _run(
+    bolt: Bolt, statement: Statement, turn: int, scale: float, *, commit: bool
+) -> tuple[float, object]:
+    """Return the milliseconds of one transaction, and its rows and counters."""
+    text = statement.text.replace("#", str(turn))
+    values = parameters(f"{statement.name} {turn}", scale)
+    values = {name: value for name, value in values.items() if f"${name}" in text}
+    mode = neo4j.WRITE_ACCESS if statement.writes else neo4j.READ_ACCESS
+    with bolt.driver.session(database=bolt.database, default_access_mode=mode) as session:
+        began = time.perf_counter()
+        with session.begin_transaction(timeout=_TIMEOUT_S) as transaction:
+            result = transaction.run(text, values)
+            rows, counters = result.values(), result.consume().counters
+            if not commit:
+                transaction.rollback()
+        took_ms = 1_000 * (time.perf_counter() - began)
+    content = len(rows) if statement.is_search else canonical([*map(tuple, rows)])
+    nodes = counters.nodes_created, counters.nodes_deleted
+    return took_ms, (content, nodes, counters.relationships_created, counters.relationships_deleted)
+
+
+def canonical(value: object) -> str:
+    """Describe a value without ids, and without the order of lists, which plans may choose."""
+    if isinstance(value, Entity | Mapping):
+        return f"{{{canonical([*value.items()])}}}"
+    if isinstance(value, list):
+        return f"[{', '.join(sorted(map(canonical, value)))}]"
+    if isinstance(value, tuple):
+        return f"({', '.join(map(canonical, value))})"
+    return repr(value)
