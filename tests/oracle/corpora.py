@@ -6,7 +6,16 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from tests.oracle import clauses, functions, fuzzed, libraries, patterns, queries, schema
+from tests.oracle import (
+    clauses,
+    equivalents,
+    functions,
+    fuzzed,
+    libraries,
+    patterns,
+    queries,
+    schema,
+)
 from tests.oracle.cases import Case
 from tests.oracle.variants import varied
 
@@ -22,6 +31,7 @@ CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]]
     "schema": (schema.cases, 1),
     "fuzzed": (fuzzed.cases, 1),
     "libraries": (libraries.cases, 5),
+    "equivalents": (equivalents.cases, 1),
 }
 """Each with its weight in a sample."""
 

@@ -8,6 +8,7 @@ No author of a post has a ``score`` of 0.
 import asyncio
 import sys
 from contextlib import nullcontext
+from unittest import mock
 
 import pytest
 
@@ -68,6 +69,19 @@ def creation(communities):
     return f"UNWIND range(0, {100 * communities - 1}, 100) AS base {_COMMUNITY}"
 
 
+def empty_plan_cache():
+    return mock.patch.object(engine, "_programs", type(engine._programs)())
+
+
+async def try_out(server, statement):
+    """Return the result of a statement, and leave the graph as it was."""
+    transaction = server.begin_cypher(read_only=not statement.may_write)
+    try:
+        return await transaction.run(statement.text, statement.parameters)
+    finally:
+        transaction.rollback()
+
+
 def on_forum(mode, communities, work, servers=1):
     """Return the result of ``await work(server)``. Statistics are exact, so ids decide no plan."""
     results = []
@@ -87,7 +101,7 @@ def on_forum(mode, communities, work, servers=1):
     storage = STORAGES["store" if mode == "rows" else "cache"]
     config = ClusterConfig(partition_count=servers + 1, replication_factor=1, storage=storage)
     sharding = forced_sharding() if mode == "shards" else nullcontext()
-    with sharding, pytest.MonkeyPatch.context() as patch:
+    with sharding, empty_plan_cache(), pytest.MonkeyPatch.context() as patch:
         for bound in ("PER_PARTITION", "RECORDS_MAX", "RECORD_BYTES_MAX"):
             patch.setattr(statistics, bound, 1 << 30)
         patch.setattr(statistics, "SAMPLE_TTL_S", (3600, 3600))
@@ -96,6 +110,5 @@ def on_forum(mode, communities, work, servers=1):
         patch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
         patch.setattr(store, "PATIENCE_S_MIN", 30)
         patch.setattr(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
-        patch.setattr(engine, "_programs", type(engine._programs)())
         play(0, scenario, nodes=servers, config=config)
     return results[0]
