@@ -75,7 +75,10 @@ class OverlayView(GraphView):
             await snapshot.spend(_ROW_WORK * len(changes))
         for changes in in_chunks(edges, _STEP_ROWS):
             ends = generation.numbers_of(end for change in changes for end in change.ends)
-            _require_found(ends := ends.reshape(-1, 2).T)
+            _require_found(
+                snapshot.exist(snapshot.vertices, ends[ends < snapshot.vertices.capacity])
+            )
+            ends = ends.reshape(-1, 2).T
             generation.add_edges(changes, await _edge_numbers(snapshot, changes, ends), ends)
             await snapshot.spend(_ROW_WORK * len(changes))
         return cls(snapshot, generation)
