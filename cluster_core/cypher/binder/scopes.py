@@ -48,8 +48,7 @@ class StatementInfo:
     has_updates: bool = False
     """True if not only procedures write."""
     prefix_clauses: int = 0
-    prefix_uses: int = 0
-    """The numbers of logical operators and of ``uses`` before the first operator that writes."""
+    """The number of logical operators before the first that writes."""
     writes_in_transactions: int = 0
     has_element_parameters: bool = False
     """Parameters may contain nodes and relationships, as those from a procedure do."""

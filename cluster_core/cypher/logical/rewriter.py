@@ -83,7 +83,5 @@ def _subqueries(operator: Operator) -> Iterator[tuple[Query, Demand]]:
 def _count_uses(query: Query, info: StatementInfo) -> None:
     operators = operators_of(query)
     writing = (index for index, operator in enumerate(operators) if writes(operator))
-    info.prefix_clauses = end = next(writing, len(operators))
-    info.uses = list(references(operators[:end]))
-    info.prefix_uses = len(info.uses)
-    info.uses += (*references(operators[end:]), *query.columns.values())
+    info.prefix_clauses = next(writing, len(operators))
+    info.uses = [*references(operators), *query.columns.values()]
