@@ -18,6 +18,7 @@ from cluster_core.cypher.runtime.grouped_subplan import GroupedSubplan
 from cluster_core.cypher.runtime.operators.calls import Union
 from cluster_core.cypher.runtime.operators.expand import Degree, Expand
 from cluster_core.cypher.runtime.operators.hops import HopSpec
+from cluster_core.cypher.runtime.operators.joins import HashJoin, UnionSeek
 from cluster_core.cypher.runtime.operators.load_csv import LoadCsv
 from cluster_core.cypher.runtime.operators.rows import Window
 from cluster_core.cypher.runtime.operators.scans import Scan
@@ -36,7 +37,7 @@ _SEARCHES: Final = (
     LoadCsv,
 )
 """Stages that may search far beyond the few rows that ``EXISTS`` or ``LIMIT`` needs."""
-_SCANS: Final = (Scan, CachedScan)
+_SCANS: Final = (Scan, CachedScan, HashJoin, UnionSeek)
 """They may yield far more rows than those. A group's budget notices that."""
 _HOPS: Final = (Expand, Degree, CachedExpand, CachedDegree)
 _SOUGHT_ROWS_MAX: Final = 16

@@ -164,6 +164,13 @@ async def test_a_true_alternative_overrides_the_error_of_another(node):
     assert (result.rows, "NodeUnionSeek" in operators) == ([[5]], True)
 
 
+async def test_exists_builds_its_hash_table_for_many_rows_at_once(nodes):
+    match = "(q:Q {id: i}) WHERE NOT EXISTS { MATCH (n:P) WHERE n.id * 2 = q.id }"
+    result, _ = await profile(nodes[1], match, 200)
+    assert result.rows == [[100]]
+    assert result.scanned <= 10 * SIZES[1]
+
+
 async def test_one_hash_table_serves_all_batches(node):
     result, operators = await profile(node, "(n:P) WHERE n.id + 0 = i", 2_500)
     assert result.rows == [[SIZES[0]]] == [[operators["NodeHashJoin"]]]
