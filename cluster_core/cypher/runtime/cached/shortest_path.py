@@ -9,13 +9,13 @@ from typing import Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import ColumnBatch
 from cluster_core.cypher.runtime.cached.var_length import restrict
 from cluster_core.cypher.runtime.context import ExecutionContext, Keep, Row
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE
 from cluster_core.cypher.runtime.paths.shortest_path import Found, Shortest, Tree
 from cluster_core.cypher.runtime.vectors import Relationships

@@ -12,12 +12,12 @@ import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.columns.traversal import Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.operators.hops import HopSpec
 from cluster_core.cypher.runtime.pipeline import Batches

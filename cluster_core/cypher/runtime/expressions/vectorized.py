@@ -13,6 +13,7 @@ import numpy as np
 from cluster_core.columns import properties, ticks
 from cluster_core.columns.arrays import Array
 from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.columns.view import Gathered
 from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.runtime.batches import Batch
@@ -32,7 +33,7 @@ from cluster_core.cypher.runtime.expressions.evaluators import (
 )
 from cluster_core.cypher.runtime.expressions.kernels import Kernels, applied, temporals
 from cluster_core.cypher.runtime.expressions.kernels.limits import admitted, require_joinable
-from cluster_core.cypher.runtime.grouping import DenseIds, repeats_in
+from cluster_core.cypher.runtime.grouping import repeats_in
 from cluster_core.cypher.runtime.vectors import (
     Entities,
     Lists,

@@ -23,11 +23,12 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from cluster_core.columns.arrays import VECTOR_ROWS, Array, compute
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
-from cluster_core.cypher.runtime.grouping import LONG_KEY_BYTES, DenseIds, repeats_in
+from cluster_core.cypher.runtime.grouping import LONG_KEY_BYTES, repeats_in
 from cluster_core.cypher.runtime.operators.identities import Tie
 from cluster_core.cypher.runtime.operators.ranks import typed_ranks
 from cluster_core.cypher.runtime.operators.rows import Amount, bounds_of, within

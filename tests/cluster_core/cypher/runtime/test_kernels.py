@@ -8,11 +8,11 @@ from itertools import permutations, product
 import numpy as np
 import pytest
 
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.runtime.expressions import closures
 from cluster_core.cypher.runtime.expressions.kernels import mathematics, numbers, predicates
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.cypher.kernel_checks import is_computed

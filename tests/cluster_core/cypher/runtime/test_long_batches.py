@@ -11,12 +11,12 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher.runtime.cached import var_length
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.expressions.kernels import limits
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.operators import aggregation
 from cluster_core.cypher.runtime.operators.accumulators import state_of
 from cluster_core.cypher.runtime.vectors import Lists, Numbers, Texts

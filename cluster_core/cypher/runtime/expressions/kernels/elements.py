@@ -11,6 +11,7 @@ from typing import Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array, gather
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.columns.key_lists import key_lists
 from cluster_core.cypher.ids import integer_id_of_words
 from cluster_core.cypher.runtime.context import ExecutionContext
@@ -19,7 +20,6 @@ from cluster_core.cypher.runtime.expressions.kernels.lists import lists_of
 from cluster_core.cypher.runtime.expressions.kernels.operands import (
     Table,
 )
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import (
     Entities,
     Maps,

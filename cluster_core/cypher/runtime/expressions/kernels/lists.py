@@ -11,6 +11,7 @@ import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import VECTOR_ROWS, Array, spread
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels import predicates
 from cluster_core.cypher.runtime.expressions.kernels.limits import (
@@ -29,7 +30,6 @@ from cluster_core.cypher.runtime.expressions.kernels.operands import (
     magnitude,
     operand_of,
 )
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import (
     Coded,
     Lists,

@@ -11,13 +11,13 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.cypher import functions
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.operands import (
     Table,
 )
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import (
     Numbers,
     Scalar,

@@ -12,6 +12,7 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.columns.arrays import Array
+from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels import calendar
 from cluster_core.cypher.runtime.expressions.kernels.operands import (
@@ -26,7 +27,6 @@ from cluster_core.cypher.runtime.expressions.kernels.text_slices import (
     TextCall,
     text_kernel,
 )
-from cluster_core.cypher.runtime.grouping import DenseIds
 from cluster_core.cypher.runtime.vectors import (
     Maps,
     Scalar,
