@@ -17,5 +17,6 @@ only within their generation, so they never leave a statement. Number 0 is null.
 - ``statistics.py`` counts edges for the optimizer, and ``read_log.py`` notes reads for a commit.
 - ``shard.py`` says which rows have their properties, and ``foreign.py`` gathers those of the rest.
 - ``view.py`` and ``traversal.py`` read a generation at one timestamp.
+- ``breadth_first.py`` searches it, and keeps the visited set in a table of ``dense_ids.py``.
 - ``scan_order.py`` sorts entities as the store scans them.
 """

@@ -62,6 +62,14 @@ class Adjacency:
         starts = self._offsets[:-1].take(lists, mode="clip").astype(np.int64)
         return starts, self._offsets[1:].take(lists, mode="clip") - starts
 
+    def span(self, vertex: int) -> list[int]:
+        """Return the first place of one vertex, and the place after its last."""
+        index = vertex - self._low
+        bounds = self._offsets[max(index, 0) : max(index + 2, 0)]
+        if not len(self._offsets):
+            bounds = self._nears.searchsorted((vertex, vertex + 1))
+        return bounds.tolist() if len(bounds) == 2 else [0, 0]
+
     def edges(self, places: Array) -> Array:
         return gather(self._edges, places) if len(self._edges) else places + self._first_edge
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, Spend, compute, hashed
+from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, Postings, Spend, compute, hashed
 from cluster_core.graph.model.values import INT_MIN
 
 __all__ = ["DenseIds"]
@@ -70,6 +70,23 @@ class DenseIds:
     @property
     def size_bytes(self) -> int:
         return self._layout.size_bytes
+
+    def find(self, keys: Array) -> Array:
+        """Return each key's id, or -1 for an unknown key."""
+        table, low = self._slots, self._layout.low
+        if self._few is not None:
+            if len(keys) <= _FEW_KEYS or not self.count:
+                return np.array([self._few.get(key, -1) for key in keys.tolist()], np.int64)
+            return Postings().extended(self.keys, np.arange(1, self.count + 1)).lookup(keys) - 1
+        slots = hashed(keys, len(table).bit_length() - 1) if low is None else keys - low
+        ids = table.take(slots, mode="clip").astype(np.int64)
+        unsettled = ((ids != 0) & (self._keys.take(ids) != keys)).nonzero()[0]
+        while low is None and len(unsettled):
+            slots[unsettled] += 1
+            ids[unsettled] = probed = table.take(slots.take(unsettled), mode="wrap")
+            unsettled = unsettled[(probed != 0) & (self._keys.take(probed) != keys.take(unsettled))]
+        ids[unsettled] = 0
+        return ids - 1
 
     def assign(self, keys: Array) -> tuple[Array, Array]:
         """Return each key's id, and the ascending indexes of the first occurrences of new keys."""

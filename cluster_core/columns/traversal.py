@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing
 from functools import partial
+from itertools import product, repeat
 from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
@@ -20,12 +21,17 @@ from cluster_core.columns.read_log import Lists
 from cluster_core.columns.view import GraphView
 from cluster_core.scan.plan import Direction
 
-__all__ = ["SIDES", "Hops", "Traversal", "edge_numbers"]
+__all__ = ["CHAIN_MIN", "FEW_VERTICES", "SIDES", "Hops", "Traversal", "edge_numbers"]
 
 S = TypeVar("S")
 
 _DERIVING_BYTES: Final = 32
 """The memory for an edge while its adjacency is sorted."""
+FEW_VERTICES: Final = 4
+_FEW_EDGES: Final = 16
+"""Up to so many vertices and edges, a Python loop costs less than the calls of numpy."""
+CHAIN_MIN: Final = 3
+"""A search that is still narrow at this depth is taken to follow a chain."""
 SIDES: Final = {"out": (True,), "in": (False,), "both": (False, True)}
 """For each direction, the lists that it reads: True for the outgoing ones."""
 
@@ -57,6 +63,9 @@ class _Recent:
             some = vertices.take(chosen)
             starts[chosen], counts[chosen] = self._postings.ranges(some, some)
         return starts, counts
+
+    def span(self, vertex: int) -> list[int]:
+        return list(self._postings.keys.searchsorted((vertex, vertex + 1)))
 
     def edges(self, places: Array) -> Array:
         return self._postings.items.take(places)
@@ -189,6 +198,26 @@ class Traversal:
             no_loop = hops.fars != vertices.take(owners)
             kept = no_loop if kept is None else kept & no_loop
         return hops if kept is None or kept.all() else hops.take(kept.nonzero()[0])
+
+    def few_hops(self, vertices: list[int]) -> list[tuple[int, int, int]] | None:
+        """Like :meth:`expand`, as Python values. Return None for no vertices, or too much work."""
+        if not 0 < len(vertices) <= FEW_VERTICES:
+            return None
+        nears, found = np.array(vertices), list[tuple[int, int, int]]()
+        self._view.reads.lists(self._asked, nears)
+        for lists, (owner, vertex) in product(self._lists, enumerate(vertices)):
+            begin, end = lists.adjacency.span(vertex)
+            if len(found) + end - begin > _FEW_EDGES:
+                return None
+            if begin < end:
+                owners = np.array([owner] * (end - begin))
+                hops = self._hops(lists, nears, owners, np.arange(begin, end), True)
+                found += zip(repeat(owner), hops.fars.tolist(), hops.edges.tolist())
+        return found
+
+    def entry_count(self, vertices: Array) -> int:
+        """Count the entries that :meth:`expand` would scan. This is no read of the graph."""
+        return sum(int(lists.adjacency.ranges(vertices)[1].sum()) for lists in self._lists)
 
     async def degrees(self, vertices: Array) -> Array:
         """Count the edges of each vertex, without reading the lists that need no check."""

@@ -12,9 +12,11 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Link
+from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.planner.access_paths import AccessPaths, Find
 from cluster_core.cypher.planner.cardinality import (
     DEFAULT_SELECTIVITY,
+    LIST_ITEMS,
     ROWS_MAX,
     Estimates,
 )
@@ -27,6 +29,8 @@ _FIRST_MOVES_MAX: Final = 4
 _PRODUCTS_MAX: Final = 4
 """Of the Cartesian products that could be the next move, only the smallest are priced."""
 _RARE_SHARE: Final = 0.25
+_HOPS_PER_PAIR: Final = 100
+"""So many relationships are searched in the time of a shortest path between two bound nodes."""
 
 
 class Follow(NamedTuple):
@@ -137,9 +141,36 @@ class _Optimizer:
         }
         finds = (self._find(node, None, unbound, rows) for node in nodes)
         moves += [it for it in finds if it.binds.isdisjoint(ahead) or it.rows < 1.5 * rows]
+        if len(moves) == len(nodes) == len(links) == 1 and self._may_bind_end(links[0], nodes[0]):
+            return [self._shortest_from(links[0], nodes[0], moves[0], rows)]
         if moves or not links:
             return moves
         return [Move(Follow(links[0], False), {links[0].slot}, rows * self.costs.scan, rows, rows)]
+
+    def _may_bind_end(self, link: Link, far: int) -> bool:
+        """Return True if one breadth-first search gives a link's shortest paths to all ``far``."""
+        pattern = self.pattern
+        if not (link.shortest and self.estimates.is_cached and link.slot in self.declares):
+            return False
+        whole = {link.slot, *(path.slot for path in pattern.graph.paths)}
+        return (
+            (link.left == far) != (link.right == far)
+            and (link.length is None or link.length[0] <= 1)
+            and all(it in pattern.post_filters for it in pattern.conditions if it.needs & whole)
+            and all(slots_of(it) <= {own} for own, it in link.each)
+            and not any(Condition(it, set()).may_fail for _, it in link.each)
+        )
+
+    def _shortest_from(self, link: Link, far: int, find: Move, rows: float) -> Move:
+        """Let the search produce the far ends, unless they are so few that ``find`` is better."""
+        backwards, ends = far == link.left, find.rows / max(rows, 1 / ROWS_MAX)
+        labels = self.access.labels(link.right if backwards else link.left)
+        walked = self.estimates.fan_out(link, not backwards, labels)
+        walked = min(walked, self.estimates.relationships(link))
+        if ends <= max(LIST_ITEMS, rows / 4, walked / _HOPS_PER_PAIR):
+            return find
+        found, cost = rows * min(walked, ends), rows * (self.costs.scan + ends * self.costs.row)
+        return Move(Follow(link, backwards), {link.slot, far}, cost, found, found)
 
     def _along(self, link: Link, unbound: set[int], rows: float) -> Iterator[Move]:
         left, right = link.left not in unbound, link.right not in unbound

@@ -39,7 +39,7 @@ from cluster_core.cypher.runtime.cached.scans import (
     CachedSeek,
     OrderedCachedScan,
 )
-from cluster_core.cypher.runtime.cached.shortest_path import CachedShortest
+from cluster_core.cypher.runtime.cached.shortest_path import CachedShortest, CachedShortestFrom
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.operators import expand, paging, scans
@@ -176,6 +176,8 @@ class _GraphPlanner:
             led = best_order(self.pattern, estimates, builder.rows, seeks=False, anchor=self.leader)
             cost, least = (sum(move.cost for move in order) for order in (led, cheapest))
             is_large = cheapest[-1].rows > _SORTED_ROWS_MAX * builder.rows
+            if (link := cheapest[-1].what.link) and link.shortest and len(cheapest[-1].binds) > 1:
+                is_large &= not self.demand.is_first_page  # the leader would pair all ends first
             is_bare = is_one_element(graph) and not graph.conditions
             if is_large or is_bare or cost <= _LEADER_COST_FACTOR * least:
                 moves = led
@@ -669,14 +671,17 @@ class _GraphPlanner:
         inputs = tuple(it for own, each in link.each for it in slots_of(each) - {own})
         name = "ShortestPath" if link.shortest == "one" else "AllShortestPaths"
         stage = partial(
-            CachedShortest if self.builder.statement.is_cached else Shortest,
-            way,
+            Shortest,
+            replace(way, closes=True),
             only_one=link.shortest == "one",
             test=test.operators,
             cycles=link.selector or way.least > 1,
             is_list=link.length is not None,
             inputs=None if any(is_random(each) for _, each in link.each) else inputs,
         )
+        self._add_shortest(name, follow, way, stage)
+
+    def _add_shortest(self, name: str, follow: Follow, way: HopSpec, stage: partial[Any]) -> None:
         self._add(name, follow, stage)
 
 
@@ -793,8 +798,23 @@ class _CachedGraphPlanner(_GraphPlanner):
     def _reach(
         self, follow: Follow, way: HopSpec, excludes_start: bool, length: int | None, *, last: bool
     ) -> None:
-        options = excludes_start, length, self._first_hops, self._order_tag()
+        options = self._first_hops, self._order_tag(), excludes_start, length
         self._add("Reach", follow, partial(CachedReach, way, *options))
+
+    def _add_shortest(self, name: str, follow: Follow, way: HopSpec, stage: partial[Any]) -> None:
+        given, where = stage.keywords, ""
+        options = way, self._first_hops, self._order_tag(), follow.link.shortest
+        common: tuple[Any, ...] = *options, given["cycles"], given["is_list"], stage
+        if not way.closes:
+            on_far = [it for it in self.pending if it.needs & self.unbound == {way.far}]
+            self._drop(on_far := [it for it in on_far if not it.may_fail])
+            expressions = [it.expression for it in on_far]
+            condition = conjunction(expressions, self.builder) if on_far else None
+            where = f" WHERE {self.formatter.all_of(expressions, ' AND ')}" if on_far else ""
+            name, stage = f"{name}From", partial(CachedShortestFrom, *common, condition)
+        elif not given["test"]:
+            stage = partial(CachedShortest, *common, given["inputs"])
+        self._add(name, follow, stage, where)
 
 
 def _overlap(one: Link, other: Link) -> bool:

@@ -81,9 +81,9 @@ class Statement:
         self.cost += cost
         self.scan_cost += cost
 
-    def count_hop(self, link: Link) -> None:
+    def count_hop(self, link: Link | None) -> None:
         """Add a least cost for an expansion. Estimates are averages, and far too low at hubs."""
-        for _ in range(1 if link.length is None else 2):
+        for _ in range(1 if link and link.length is None else 2):
             self.cost += _FIRST_HOP_COST * _HOP_GROWTH ** min(self.hops, _HOPS_COUNTED - 1)
             self.hops += 1
 

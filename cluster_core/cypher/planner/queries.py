@@ -430,6 +430,8 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     wrapped = is_eager or (call.optional and bool(procedure.gives))
     inner = builder.branch() if wrapped else builder
     arguments = [evaluator_of(argument, inner) for argument in call.arguments]
+    if procedure.traverses:
+        builder.statement.count_hop(None)
     if procedure.scans_graph:
         estimates = builder.statement.estimates
         nodes, edges = estimates.count("nodes"), estimates.count("edges")

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from cluster_core.columns.read_log import Lists
 from cluster_core.cypher.binder.bound_tree import Graph, Link
 from cluster_core.cypher.binder.expressions import is_random, slots_of, substituted
 from cluster_core.cypher.parser.expressions import (
@@ -25,6 +26,7 @@ from cluster_core.cypher.planner.conditions import Pattern
 from cluster_core.cypher.planner.optimizer import best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
+from cluster_core.cypher.runtime.operators.hops import OPPOSITE
 from cluster_core.cypher.runtime.paths.path_search import Segment
 from cluster_core.cypher.runtime.paths.select_paths import SelectPaths
 from cluster_core.cypher.runtime.pipeline import Pipeline
@@ -37,6 +39,15 @@ _FAR_ENDS_MAX: Final = 10
 
 def plan_selection(graph: Graph, selector: Selector, builder: PlanBuilder, plan: PlanGraph) -> None:
     _SelectionPlanner(graph, builder, plan).select(selector)
+
+
+def _leading_back(links: list[Link], backwards: bool) -> Lists:
+    """Return a direction and types that cover every hop of a search, in reverse."""
+    hops = [hop for link in links for hop in (link.body.links if link.body else [link])]
+    directions = {hop.direction if backwards else OPPOSITE[hop.direction] for hop in hops}
+    types = tuple(sorted({name for hop in hops for name in hop.types or ()}))
+    direction = directions.pop() if len(directions) == 1 else "both"
+    return direction, None if any(hop.types is None for hop in hops) else types
 
 
 class _SelectionPlanner:
@@ -80,6 +91,7 @@ class _SelectionPlanner:
             far if closes else None,
             backwards,
             tuple(inputs) if is_repeatable else None,
+            _leading_back(links, backwards) if is_repeatable and statement.is_cached else None,
         )
         builder.rows *= 1 if closes else counts[far]
         details = ", ".join(statement.formatter.link(it, backwards=backwards) for it in graph.links)

@@ -13,6 +13,7 @@ from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.planner.projections import amount_of
 from cluster_core.cypher.runtime.cached.expand import CachedDegree, CachedExpand
 from cluster_core.cypher.runtime.cached.scans import CachedScan
+from cluster_core.cypher.runtime.cached.shortest_path import CachedShortestFrom
 from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
 from cluster_core.cypher.runtime.grouped_subplan import GroupedSubplan
 from cluster_core.cypher.runtime.operators.calls import Union
@@ -32,7 +33,7 @@ from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Subplan
 __all__ = ["sharing_key", "subplan_of", "subplan_of_exists"]
 
 _SEARCHES: Final = (
-    *(Trails, Reach, CachedTrails, CachedReach),
+    *(Trails, Reach, CachedTrails, CachedReach, CachedShortestFrom),
     *(Repeat, RepeatReach, SelectPaths),
     LoadCsv,
 )

@@ -146,6 +146,8 @@ class Procedure:
     """It reads a file or a URL, so its statement has the rules of one with ``LOAD CSV``."""
     scans_graph: bool = False
     """It may read the whole graph, so its statement waits for the column cache."""
+    traverses: bool = False
+    """It follows paths, and so costs as much as a variable-length pattern."""
     privilege: str | None = "read"
     """The required privilege. With None the procedure uses no graph, and works on ``system``."""
     admin: bool = False

@@ -6,12 +6,19 @@ Each level is visited in the order of the node ids, so a ``limit`` always keeps 
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncGenerator, Collection, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import aclosing
 from functools import partial
 from itertools import chain
 from typing import Final, Literal
 
+import numpy as np
+
+from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.breadth_first import BreadthFirstSearch, Reached
+from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.traversal import Traversal
+from cluster_core.columns.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, Adjacent, adjacent
@@ -21,7 +28,13 @@ from cluster_core.cypher.procedures.arguments import (
     integer_option,
     option,
 )
-from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.procedures.signatures import (
+    Invocation,
+    NodeColumns,
+    Pages,
+    Records,
+    built_in,
+)
 from cluster_core.cypher.sizes import ITEM_BYTES, require_room
 from cluster_core.cypher.values import Datum, Kind, Node
 from cluster_core.scan.plan import Direction
@@ -109,17 +122,62 @@ class _Search:
         self._listed: dict[str, set[EntityId]] = {}
         self._seen: set[EntityId] = set()
 
-    async def pages(self, start: Datum) -> AsyncGenerator[list[Node], None]:
+    async def pages(self, start: Datum) -> Pages:
         """Yield the nodes that the search returns, nearest first."""
-        call, depth = self._call, 0
+        call = self._call
         for role, names in _NODE_OPTIONS.items():
             current, *older = [
                 await elements_of(call, "nodes", self._config.get(it)) for it in names
             ]
             self._listed[role] = {node.id for node in current or chain(*older)}
         level = list(dict.fromkeys(it.id for it in await elements_of(call, "nodes", start)))
+        if level and self._left and self._last >= -1:
+            pages = self._on_store(level) if call.view is None else self._on_cache(call.view, level)
+            async with aclosing(pages):
+                async for page in pages:
+                    yield page
+
+    async def _on_cache(self, view: GraphView, starts: list[EntityId]) -> Pages:
+        numbers_of = view.generation.numbers_of
+        traversals = [await Traversal.of(view, *it, with_edges=False) for it in self._sides.items()]
+        roots, listed = numbers_of(starts), [numbers_of(it) for it in self._listed.values() if it]
+        search = BreadthFirstSearch(view, traversals, roots, self._call.keep, is_one_tree=True)
+        while search.frontier:
+            level, search.frontier, returned = search.frontier, [], []
+            for part in level:
+                is_returned, is_expanded = await self._outcomes(view, part, listed)
+                returned.append(part.vertices[is_returned])
+                search.frontier += [part.where(is_expanded)] if is_expanded.any() else []
+            found = np.concatenate(returned)
+            if search.depth:
+                found = found.take(await compute(len(found), view.vertices.id.take(found).argsort))
+            found = found[: self._left] if self._left > 0 else found
+            self._left -= len(found)
+            for begin in range(0, len(found), size := view.batch_rows):
+                yield NodeColumns(found[begin : begin + size], ())
+            if not (self._left and search.frontier) or search.depth == self._last:
+                return
+            await search.grow()
+
+    async def _outcomes(self, view: GraphView, part: Reached, listed: list[Array]) -> Array:
+        """Like :meth:`_outcome`, once for all nodes that have the same labels and listings."""
+        table, kinds, outcomes = view.vertices, np.zeros(len(part.ids), np.int64), []
+        if self._labels.size:
+            kinds += table.kind.take(view.rows(table, part.vertices))
+        classes = kinds
+        for numbers in listed:
+            classes = 2 * classes + np.isin(part.vertices, numbers)
+        places, firsts = DenseIds().assign(classes)
+        for id_, kind in zip(table.ids(part.vertices.take(firsts)), kinds[firsts], strict=True):
+            outcomes.append(self._outcome(id_, table.kinds.names[kind], int(part.depths[0])))
+            await view.spend(3 + self._labels.size // 4)
+        await view.spend(30 + len(places) // 20)
+        return np.array(outcomes).T.take(places, axis=1)
+
+    async def _on_store(self, level: list[EntityId]) -> Pages:
         self._seen.update(level)
-        while level and self._left and self._last >= -1:
+        depth = 0
+        while level:
             frontier: list[EntityId] = []
             for begin in range(0, len(level), _PAGE):
                 yield await self._visit(level[begin : begin + _PAGE], depth, frontier)
@@ -128,32 +186,39 @@ class _Search:
             level = [] if depth == self._last else await self._next_level(frontier)
             depth += 1
 
-    async def _visit(self, ids: list[EntityId], depth: int, frontier: list[EntityId]) -> list[Node]:
+    async def _visit(self, ids: list[EntityId], depth: int, frontier: list[EntityId]) -> Records:
         nodes, found = list(map(self._call.store.node, ids)), []
         await self._call.load(nodes if self._labels.size else ())
         for node in nodes:
-            verdict = self._verdict(node, is_filtered=depth > 0 or self._filters_start)
-            is_deep_enough = depth >= self._first
-            if verdict in ("include", "last") and is_deep_enough and self._left:
-                found.append(node)
+            labels = node.current_labels() if self._labels.size else ()
+            is_returned, is_expanded = self._outcome(node.id, labels, depth)
+            if is_returned and self._left:
+                found.append([node])
                 self._left -= 1
-            if verdict in ("include", "pass") or (verdict != "reject" and not is_deep_enough):
+            if is_expanded:
                 frontier.append(node.id)
             await self._call.spend(3 + self._labels.size // 4)
         return found
 
-    def _verdict(self, node: Node, *, is_filtered: bool) -> _Verdict:
+    def _outcome(self, node: EntityId, labels: Collection[str], depth: int) -> tuple[bool, bool]:
+        """Return whether a node is returned, and whether it is expanded."""
+        verdict = self._verdict(node, labels, is_filtered=depth > 0 or self._filters_start)
+        if depth < self._first:
+            return False, verdict != "reject"
+        return verdict in ("include", "last"), verdict in ("include", "pass")
+
+    def _verdict(self, node: EntityId, labels: Collection[str], *, is_filtered: bool) -> _Verdict:
         allowed, denied, ends, terminators = self._listed.values()
         if not is_filtered:
             return "pass" if ends or terminators or self._labels.has_ends else "include"
-        verdict = self._labels.verdict(node.current_labels() if self._labels.size else ())
-        is_end = node.id in ends or node.id in terminators
-        if verdict == "reject" or node.id in denied:
+        verdict = self._labels.verdict(labels)
+        is_end = node in ends or node in terminators
+        if verdict == "reject" or node in denied:
             return "reject"
-        if allowed and not is_end and node.id not in allowed:
+        if allowed and not is_end and node not in allowed:
             return "reject"
         is_returned = verdict != "pass" and (is_end or not (ends or terminators))
-        if verdict == "last" or node.id in terminators:
+        if verdict == "last" or node in terminators:
             return "last" if is_returned else "stop"
         return "include" if is_returned else "pass"
 
@@ -175,7 +240,7 @@ class _Search:
         return level
 
 
-def _subgraph(call: Invocation, start: Datum, config: Datum) -> AsyncGenerator[list[Node], None]:
+def _subgraph(call: Invocation, start: Datum, config: Datum) -> Pages:
     if integer_option(config, "minLevel", -1) > 1:
         raise argument_error("`minLevel` must be 0 or 1 in a subgraph")
     return _Search(call, config or {}).pages(start)
@@ -186,7 +251,7 @@ async def _subgraph_nodes(call: Invocation, start: Datum, config: Datum) -> Page
     async with aclosing(_subgraph(call, start, config)) as pages:
         async for page in pages:
             needs_row = needs_row and not page
-            yield [[node] for node in page]
+            yield page
     if needs_row:
         yield [[None]]
 
@@ -195,7 +260,15 @@ async def _subgraph_all(call: Invocation, start: Datum, config: Datum) -> Record
     nodes: dict[EntityId, Node] = {}
     async with aclosing(_subgraph(call, start, config)) as pages:
         async for page in pages:
-            nodes.update((node.id, node) for node in page)
+            if isinstance(page, NodeColumns):
+                assert call.view is not None
+                for begin in range(0, len(page.nodes), _PAGE):
+                    ids = call.view.vertices.ids(page.nodes[begin : begin + _PAGE])
+                    call.keep(ELEMENT_BYTES * len(ids))
+                    nodes.update((id_, call.store.node(id_)) for id_ in ids)
+                    await call.spend(len(ids))
+            else:
+                nodes.update((node.id, node) for (node,) in page)
             require_room(ITEM_BYTES * len(nodes))
     inside: dict[EntityId, list[Adjacent]] = {}
     count = 0
@@ -224,7 +297,7 @@ async def _neighbors(
     search = _Search(call, {"relationshipFilter": types, **levels})
     async with aclosing(search.pages(node)) as pages:
         async for page in pages:
-            yield [[it] for it in page]
+            yield page
 
 
 _SUBGRAPH: Final = {"startNode": Kind.ANY, "config": Kind.MAP}
@@ -236,6 +309,7 @@ TABLE: Final = (
         {"node": Kind.NODE},
         _subgraph_nodes,
         "Lists the nodes that can be reached from the start, nearest first.",
+        traverses=True,
     ),
     built_in(
         "apoc.path.subgraphAll",
@@ -243,6 +317,7 @@ TABLE: Final = (
         {"nodes": Kind.LIST, "relationships": Kind.LIST},
         _subgraph_all,
         "Returns the nodes that can be reached from the start, and all relationships among them.",
+        traverses=True,
     ),
     *(
         built_in(
@@ -253,6 +328,7 @@ TABLE: Final = (
             f"Lists the other nodes whose distance is {how} this many relationships.",
             "",
             1,
+            traverses=True,
         )
         for name, how in (("tohop", "at most"), ("athop", "exactly"))
     ),

@@ -1,129 +1,233 @@
-"""Shortest paths on the column cache: a bidirectional search that expands frontiers as arrays."""
+"""Shortest paths on the column cache: between bound ends, or from one end to all that it reaches.
+
+Rows are searched in groups, which grow while their searches are small. A group that would take too
+much memory starts again with fewer rows.
+"""
 
 from __future__ import annotations
 
-from contextlib import suppress
-from dataclasses import dataclass
-from typing import Final
+from collections import Counter
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, Literal
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.dense_ids import DenseIds
-from cluster_core.columns.traversal import Hops, Traversal
-from cluster_core.common.types import EntityId
+from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.breadth_first import BreadthFirstSearch, Reached, meet
+from cluster_core.columns.traversal import Traversal
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.runtime.batches import ColumnBatch
-from cluster_core.cypher.runtime.cached.var_length import restrict
-from cluster_core.cypher.runtime.context import ExecutionContext, Keep, Row
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
+from cluster_core.cypher.runtime.cached.var_length import VarLengthStage
+from cluster_core.cypher.runtime.context import BATCH
+from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE
-from cluster_core.cypher.runtime.paths.shortest_path import Found, Shortest, Tree
-from cluster_core.cypher.runtime.vectors import Relationships
+from cluster_core.cypher.runtime.pipeline import Stage
+from cluster_core.cypher.runtime.vectors import Lists, Nodes, Objects, Relationships
 
-__all__ = ["CachedShortest"]
+__all__ = ["CachedShortest", "CachedShortestFrom"]
 
-_FIRST_HOPS: Final = 1_000
-"""The first batch is short, because the sides often meet early in their last level."""
-_NODE, _SIDE, _PARENT, _EDGE = range(4)
-
-
-class _Visited:
-    """The nodes that either side has reached, by consecutive ids. The two ends are 0 and 1."""
-
-    def __init__(self, ends: Array, keep: Keep) -> None:
-        self._keep = keep
-        self._ids = DenseIds()
-        self._ids.assign(ends)
-        self.entries: Array = np.zeros((4, 2), np.int32)
-        """By id: the node, its side, and the id and the edge from which it was reached."""
-        self.entries[_NODE], self.entries[_SIDE] = ends, (0, 1)
-
-    @property
-    def count(self) -> int:
-        return self._ids.count
-
-    async def add(
-        self, run: ExecutionContext, side: int, frontier: int, hops: Hops
-    ) -> list[int] | None:
-        """Visit the far ends of hops from a frontier that begins at the id ``frontier``.
-
-        If one belongs to the other side, return the edges of a path from end 0 to end 1.
-        """
-        before = self.count
-        ids, new = await self._ids.assign_growing(run, hops.fars, self._keep)
-        known = (ids < before).nonzero()[0]
-        if len(met := known[self.entries[_SIDE].take(ids.take(known)) != side]):
-            own, other = frontier + int(hops.owners[met[0]]), int(ids[met[0]])
-            path = [*self._way_back(own)[::-1], int(hops.edges[met[0]]), *self._way_back(other)]
-            return path[::-1] if side else path
-        if self.count > self.entries.shape[1]:
-            self._keep(4 * self.entries.itemsize * 2 * self.count - self.entries.nbytes)
-            entries = np.zeros((4, 2 * self.count), np.int32)
-            entries[:, :before], self.entries = self.entries[:, :before], entries
-        added = self.entries[:, before : self.count]
-        added[_NODE], added[_SIDE] = hops.fars.take(new), side
-        added[_PARENT], added[_EDGE] = frontier + hops.owners.take(new), hops.edges.take(new)
-        return None
-
-    def _way_back(self, at: int) -> list[int]:
-        edges = []
-        while at > 1:
-            at, edge = self.entries[_PARENT:, at].tolist()
-            edges.append(edge)
-        return edges
+_GROUP_FACTOR: Final = 4
+_STATES_PER_BATCH_ROW: Final = 4
+_SHORT_BATCH_ROWS: Final = 100
+_SHORT_BATCHES_MAX: Final = 16
 
 
 @dataclass
-class CachedShortest(Shortest):
-    """Searches on arrays where any one shortest path between two distinct ends is the answer."""
+class _ShortestStage(VarLengthStage):
+    paths: Literal["one", "all"]
+    cycles: bool
+    is_list: bool
+    on_objects: Callable[..., Stage]
+    """Opens the :class:`~..shortest_path.Shortest` for the rows that arrays do not serve."""
 
-    async def _meet(
-        self,
-        row: Row,
-        start: EntityId,
-        most: int | None,
-        walked: set[bytes],
-        shared: Tree | None = None,
-    ) -> Found | None:
-        ends = self.run.graph.generation.numbers_of(
-            row[it].id for it in (self.way.near, self.way.far)
+    def __post_init__(self) -> None:
+        self._size_max = _STATES_PER_BATCH_ROW * self.run.batch_rows
+        self._group_size = 1
+        self._object_stage: Stage | None = None
+
+    def _resize_groups(self, trees: int, size: int | None) -> None:
+        """Adapt to a group whose search had ``size`` states, or None for too many."""
+        if size is None:
+            self._group_size = max(trees // _GROUP_FACTOR, 1)
+        elif _GROUP_FACTOR**3 * size < self._size_max:
+            self._group_size = max(self._group_size, _GROUP_FACTOR * trees)
+
+    def _paths_per_batch(self, lengths: Array) -> int:
+        return max(self.run.batch_rows // int(lengths.max(initial=1)), 1)
+
+    def _with_paths(self, rows: ColumnBatch, edges: Array, *, reverse: bool) -> Batch:
+        """Bind a path from each row of ``edges``, without its zeros."""
+        assert self.way.slot is not None
+        edges = edges[:, ::-1] if reverse else edges
+        items = Relationships(edges[is_edge := edges != 0].astype(np.int64), self.run.graph)
+        rows.set(self.way.slot, Lists.of(items, is_edge.sum(axis=1)) if self.is_list else items)
+        return rows
+
+    async def _by_objects(self, rows: Batch) -> AsyncGenerator[Batch, None]:
+        stage = self._object_stage = self._object_stage or self.on_objects(
+            run=self.run, seed=self.seed
         )
-        if self.takes_any and shared is None and ends.all() and ends[0] != ends[1]:
-            kept_bytes = self.kept_bytes
+        for part in rows.slices(BATCH):
+            async with aclosing(stage.accept(part)) as outputs:
+                async for output in outputs:
+                    yield RowBatch(output) if isinstance(output, list) else output
+
+    def close(self) -> None:
+        super().close()
+        if self._object_stage is not None:
+            self._object_stage.close()
+
+
+@dataclass
+class CachedShortest(_ShortestStage):
+    """Both ends are bound. Rows share the trees of the end that has fewer distinct nodes."""
+
+    inputs: tuple[int, ...] | None
+    """The slots that the per-relationship predicates read, or None if one of them is random."""
+    _uses: Counter[tuple[int, int]] = field(default_factory=Counter, init=False)
+
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+        rows, _, forward = await self.prepared(batch)
+        if not len(rows):
+            return
+        outputs = self._by_objects(rows) if self._recurs(rows) else self._by_arrays(rows, forward)
+        async with aclosing(outputs):
+            async for output in outputs:
+                yield output
+
+    def _recurs(self, rows: ColumnBatch) -> bool:
+        """Return True if many short batches have one end. Only trees of objects outlast a batch."""
+        if len(rows) >= _SHORT_BATCH_ROWS or len(self._uses) > BATCH:
+            self._uses.clear()
+        ends = [(end, self.numbers(rows, end).item(0)) for end in (self.way.near, self.way.far)]
+        self._uses.update(ends)
+        return any(self._uses[end] > _SHORT_BATCHES_MAX for end in ends)
+
+    async def _by_arrays(
+        self, rows: ColumnBatch, forward: Traversal
+    ) -> AsyncGenerator[Batch, None]:
+        way, backward = self.way, forward
+        if way.direction != "both":
+            backward = await Traversal.of(self.run.graph, OPPOSITE[way.direction], way.types)
+        by_near, by_far = [await self._trees(rows, end) for end in (way.near, way.far)]
+        reverse = bool(by_far[1][-1] < by_near[1][-1])
+        order, trees = by_far if reverse else by_near
+        sides = [(way.near, forward), (way.far, backward)][:: -1 if reverse else 1]
+        while len(order):
+            end = trees.searchsorted(trees[0] + self._group_size)
+            group, partners = rows.take(order[:end]), trees[:end] - trees[0]
+            firsts = group.take(partners.searchsorted(np.arange(partners[-1] + 1)))
+            self.release()
+            shared = self.breadth_first(firsts, *sides[0], self.paths)
+            own = self.breadth_first(group, *sides[1], self.paths)
             try:
-                # Predicates also see the edges to visited nodes here, for which they must not fail.
-                with suppress(CypherError):
-                    return await self._search(ColumnBatch.filled(row, 1), ends, most)
-            finally:
-                self.keep(kept_bytes - self.kept_bytes)
-        return await super()._meet(row, start, most, walked, shared)
+                crossings = await meet(shared, own, partners, self.most, self._size_max)
+            except CypherError:  # a predicate has failed, perhaps on an edge that no path needs
+                outputs = self._by_objects(group)
+            else:
+                self._resize_groups(len(firsts), None if crossings is None else shared.size)
+                if crossings is None:
+                    continue
+                outputs = self._matches(group, shared, own, crossings, reverse)
+            async with aclosing(outputs):
+                async for output in outputs:
+                    yield output
+            order, trees = order[end:], trees[end:]
 
-    async def _search(self, row: ColumnBatch, ends: Array, most: int | None) -> Found | None:
-        """Expand the smaller frontier by a level. The first node that both sides reach decides."""
-        run, view, way = self.run, self.run.graph, self.way
-        directions = way.direction, OPPOSITE[way.direction]
-        traversals = {
-            it: await Traversal.of(view, it, way.types) for it in dict.fromkeys(directions)
-        }
-        visited, frontiers, length = _Visited(ends, self.keep), [range(1), range(1, 2)], 0
-        while all(frontiers) and length != most:
-            side = int(len(frontiers[1]) < len(frontiers[0]))
-            frontier, before, length = frontiers[side], visited.count, length + 1
-            traversal, sizes = traversals[directions[side]], view.sizes(_FIRST_HOPS)
-            for begin in frontier[:: (step := view.batch_rows)]:
-                nodes = visited.entries[_NODE, begin : min(begin + step, frontier.stop)]
-                for found in traversal.expand(nodes.astype(np.int64), sizes, with_edges=True):
-                    hops = await self._allowed(row, found)
-                    if len(hops.fars) and (path := await visited.add(run, side, begin, hops)):
-                        return length, iter([Relationships(np.array(path), view).values()])
-                await run.spend(30 + len(nodes) // 20)
-            frontiers[side] = range(before, visited.count)
-        return None
+    async def _trees(self, rows: ColumnBatch, end: int) -> tuple[Array, Array]:
+        """Sort together the rows that may share a tree at ``end``. Return them and their trees."""
+        if self.inputs is None or len(rows) == 1:
+            return np.arange(len(rows)), np.arange(len(rows))
+        keys = []
+        for column in map(rows.column, {end, *self.inputs, *self.way.others}):
+            if (columns := column.key_columns()) is None:
+                identities = map(id, column.items) if type(column) is Objects else range(len(rows))
+                columns = [np.fromiter(identities, np.int64)]
+            keys += columns
+        order = await compute(len(keys) * len(rows), partial(np.lexsort, keys))
+        await self.run.spend(30 + len(rows) // 10)
+        is_first = np.any([np.diff(key.take(order)) != 0 for key in keys], axis=0)
+        return order, np.concatenate([[0], is_first.cumsum()])
 
-    async def _allowed(self, row: ColumnBatch, hops: Hops) -> Hops:
-        await self.run.spend(30 + len(hops.fars) // 20)
-        if not (self.way.others or self.way.each):
-            return hops
-        mask = np.ones(len(hops.fars), np.bool_)
-        await restrict(mask, self.run, self.way, row, np.zeros(len(mask), np.int64), hops.edges)
-        return hops.take(mask.nonzero()[0])
+    async def _matches(
+        self,
+        rows: ColumnBatch,
+        shared: BreadthFirstSearch,
+        own: BreadthFirstSearch,
+        crossings: Array,
+        reverse: bool,
+    ) -> AsyncGenerator[Batch, None]:
+        is_short, size = crossings[1] < self.way.least, self._paths_per_batch(crossings[1])
+        long = crossings[:, ~is_short]
+        for begin in range(0, long.shape[1], size):
+            pairs, _, shared_ids, own_ids = long[:, begin : begin + size]
+            async with aclosing(shared.paths_to(shared_ids, size)) as first_halves:
+                async for owners, heads in first_halves:
+                    async with aclosing(own.paths_to(own_ids.take(owners), size)) as second_halves:
+                        async for places, tails in second_halves:
+                            edges = np.concatenate([heads[places], tails[:, ::-1]], axis=1)
+                            output = rows.take(pairs.take(owners.take(places)))
+                            yield self._with_paths(output, edges, reverse=reverse)
+        if self.cycles and is_short.any():
+            short = rows.take(np.unique(crossings[0, is_short]))
+            async with aclosing(self._by_objects(short)) as outputs:
+                async for found in outputs:
+                    yield found
+
+
+@dataclass
+class CachedShortestFrom(_ShortestStage):
+    """Binds the far end to the nodes that satisfy ``condition``, nearest first."""
+
+    condition: Evaluator | None
+
+    async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+        way = self.way
+        rows, _, traversal = await self.prepared(batch)
+        has_cycles, is_directed = self.cycles and way.least > 0, way.direction != "both"
+        begin, least = 0, np.full(len(rows), way.least)  # a restarted row skips what it has yielded
+        while begin < len(rows):
+            end = begin + self._group_size
+            self.release()
+            group = rows.slice(begin, end)
+            search = self.breadth_first(
+                group, way.near, traversal, self.paths, revisits_roots=has_cycles and is_directed
+            )
+            async with aclosing(search.levels(self.most, self.first, self._size_max)) as parts:
+                async for part in parts:
+                    new = part.where(part.depths >= least[begin:].take(part.trees))
+                    async with aclosing(self._matches(group, search, new)) as outputs:
+                        async for output in outputs:
+                            yield output
+            least[begin:end] = least[begin:end].clip(min=search.depth + 1)
+            is_complete = not search.frontier or search.depth == self.most
+            self._resize_groups(len(group), search.size if is_complete else None)
+            begin = end if is_complete else begin
+        if has_cycles and not is_directed:
+            rows = rows.copy()
+            rows.set(way.far, rows.column(way.near))
+            async with aclosing(self._by_objects(rows.take(await self._passing(rows)))) as outputs:
+                async for output in outputs:
+                    yield output
+
+    async def _matches(
+        self, group: ColumnBatch, search: BreadthFirstSearch, part: Reached
+    ) -> AsyncGenerator[Batch, None]:
+        rows = group.take(part.trees)
+        rows.set(self.way.far, Nodes(part.vertices, self.run.graph))
+        passing, size = await self._passing(rows), self._paths_per_batch(part.depths)
+        for begin in range(0, len(passing), size):
+            chosen = passing[begin : begin + size]
+            async with aclosing(search.paths_to(part.ids.take(chosen), size)) as paths:
+                async for owners, edges in paths:
+                    output = rows.take(chosen.take(owners))
+                    yield self._with_paths(output, edges, reverse=self.way.backwards)
+
+    async def _passing(self, rows: ColumnBatch) -> Array:
+        if self.condition is None or not len(rows):
+            return np.arange(len(rows))
+        return (await satisfying(self.run, self.condition, rows)).nonzero()[0]

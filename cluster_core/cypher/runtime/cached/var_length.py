@@ -6,29 +6,28 @@ from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import numpy as np
 
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.breadth_first import UNLIMITED, BreadthFirstSearch
 from cluster_core.columns.dense_ids import DenseIds
-from cluster_core.columns.traversal import Hops, Traversal
+from cluster_core.columns.traversal import CHAIN_MIN, FEW_VERTICES, Hops, Traversal
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
-from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.input_order import in_input_order
-from cluster_core.cypher.runtime.operators.hops import HopSpec
 from cluster_core.cypher.runtime.pipeline import Batches
 from cluster_core.cypher.runtime.vectors import Lists, Nodes, Numbers, Relationships
 
-__all__ = ["CachedReach", "CachedTrails", "restrict"]
+__all__ = ["CachedReach", "CachedTrails", "VarLengthStage"]
 
 _EDGES_PER_BATCH: Final = 200_000
 """The edge numbers in one batch of trails, so that long trails come in short batches."""
 _TRAILS_MIN: Final = 256
-_FRONTIER_BYTES: Final = 16
+_CHAIN_STEPS_MAX: Final = 256
 _BRANCH_BYTES: Final = 40
 """A node in the frontier of a search for cycles, and its branch."""
 _NO_CYCLE: Final = 1 << 62
@@ -51,30 +50,17 @@ class _Trails(NamedTuple):
         return self.edges.nbytes + 80 * len(self.owners)
 
 
-async def restrict(
-    mask: Array, run: ExecutionContext, way: HopSpec, rows: ColumnBatch, owners: Array, edges: Array
-) -> None:
-    """Clear ``mask`` for the edges that their rows have used, or that fail a predicate."""
-    view = run.graph
-    if way.others and len(mask):
-        mask &= is_untraversed(view, rows.take(owners), way.others, edges)
-    for slot, condition in way.each:
-        if len(some := mask.nonzero()[0]):
-            steps = rows.take(owners.take(some))
-            steps.set(slot, Relationships(edges.take(some), view))
-            mask[some] = await satisfying(run, condition, steps)
-
-
 @dataclass
-class CachedTrails(HopStage):
-    """Enumerates trails depth first, a batch at a time, which bounds the memory."""
+class VarLengthStage(HopStage):
+    """Base of the stages that follow several hops, and so interleave the outputs of their rows."""
 
     first: int | None
     order_tag: int | None
     """A free slot, if the order of the input rows is kept."""
 
-    def __post_init__(self) -> None:
-        self.sizes = self.run.graph.sizes(self.first)
+    @property
+    def most(self) -> int:
+        return UNLIMITED if self.way.most is None else self.way.most
 
     def accept(self, batch: Batch) -> Batches:
         rows = batch.columnar()
@@ -83,6 +69,52 @@ class CachedTrails(HopStage):
     def _size_of(self, output: Batch) -> int:
         lists = None if self.way.slot is None else output.column(self.way.slot)
         return max(len(output), int(lists.sizes.sum()) if type(lists) is Lists else 0)
+
+    def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+        raise NotImplementedError
+
+    async def allowed(
+        self, rows: ColumnBatch, owners: Array, edges: Array, mask: Array | None = None
+    ) -> Array:
+        """Clear ``mask`` for the edges that their rows have used, or that fail a predicate."""
+        view, way = self.run.graph, self.way
+        mask = np.ones(len(edges), np.bool_) if mask is None else mask
+        if way.others and len(mask):
+            mask &= is_untraversed(view, rows.take(owners), way.others, edges)
+        for slot, condition in way.each:
+            if len(some := mask.nonzero()[0]):
+                steps = rows.take(owners.take(some))
+                steps.set(slot, Relationships(edges.take(some), view))
+                mask[some] = await satisfying(self.run, condition, steps)
+        return mask
+
+    def breadth_first(
+        self,
+        rows: ColumnBatch,
+        end: int,
+        traversal: Traversal,
+        paths: Literal["one", "all"] | None = None,
+        **options: bool,
+    ) -> BreadthFirstSearch:
+        """Start a search with a tree for each row, whose root is in the slot ``end``."""
+        allows = partial(self.allowed, rows) if self.way.others or self.way.each else None
+        return BreadthFirstSearch(
+            self.run.graph,
+            [traversal],
+            self.numbers(rows, end),
+            self.keep,
+            paths,
+            allows,
+            **options,
+        )
+
+
+@dataclass
+class CachedTrails(VarLengthStage):
+    """Enumerates trails depth first, a batch at a time, which bounds the memory."""
+
+    def __post_init__(self) -> None:
+        self.sizes = self.run.graph.sizes(self.first)
 
     async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
         way = self.way
@@ -93,9 +125,10 @@ class CachedTrails(HopStage):
         stack: list[tuple[_Trails, Hops, Iterator[Hops]]] = []
         try:
             while True:
+                trails, ends = await self._along_chains(trails, traversal)
                 length = trails.edges.shape[1]
                 if len(trails.owners) and length >= way.least:
-                    yield self._matches(rows, trails)
+                    yield self._matches(rows, trails, ends[-(length - way.least + 1) :])
                 if len(trails.owners) and length != way.most:
                     most = max(_EDGES_PER_BATCH // (length + 1), _TRAILS_MIN)
                     sizes = map(partial(min, most), self.sizes)
@@ -127,62 +160,87 @@ class CachedTrails(HopStage):
     async def _longer(self, rows: ColumnBatch, trails: _Trails, hops: Hops) -> _Trails:
         owners, before = trails.owners.take(hops.owners), trails.edges.take(hops.owners, axis=0)
         mask = (before != hops.edges[:, None]).all(axis=1)
-        await restrict(mask, self.run, self.way, rows, owners, hops.edges)
+        mask = await self.allowed(rows, owners, hops.edges, mask)
         await self.run.spend(30 + (before.size + len(mask)) // 30)
         longer = _Trails(owners, hops.fars, np.column_stack([before, hops.edges]))
         return longer if mask.all() else _Trails(*(it[mask] for it in longer))
 
-    def _matches(self, rows: ColumnBatch, trails: _Trails) -> Batch:
-        view, way, output = self.run.graph, self.way, rows.take(trails.owners)
+    async def _along_chains(self, trails: _Trails, traversal: Traversal) -> tuple[_Trails, Array]:
+        """Extend a few trails in a Python loop, while each has exactly one continuation.
+
+        Also return their ends, with a row for each length from the given one to the new one.
+        """
+        way, (count, length) = self.way, trails.edges.shape
+        if way.each or way.others or length < CHAIN_MIN or not 0 < count <= FEW_VERTICES:
+            return trails, trails.ends[None]
+        room = self.run.batch_rows // (count * (1 if way.slot is None else length))
+        ends, edges, used = [trails.ends.tolist()], [], set[tuple[int, int]]()
+        for _ in range(min(self.most - length, length, room, _CHAIN_STEPS_MAX)):
+            hops = sorted(
+                (owner, far, edge)
+                for owner, far, edge in traversal.few_hops(ends[-1]) or ()
+                if (owner, edge) not in used and edge not in trails.edges[owner]
+            )
+            if [owner for owner, _, _ in hops] != list(range(count)):
+                break
+            used.update((owner, edge) for owner, _, edge in hops)
+            ends.append([far for _, far, _ in hops])
+            edges.append([edge for _, _, edge in hops])
+            await self.run.spend(count * (20 + length // 1_000))
+        longer = _Trails(trails.owners, np.array(ends[-1]), np.column_stack([trails.edges, *edges]))
+        return longer, np.array(ends)
+
+    def _matches(self, rows: ColumnBatch, trails: _Trails, ends: Array) -> Batch:
+        """Match the trails, after their prefixes if ``ends`` has several rows."""
+        view, way, (count, length) = self.run.graph, self.way, trails.edges.shape
+        output = rows.take(trails.owners if len(ends) == 1 else np.tile(trails.owners, len(ends)))
         if way.slot is not None:
-            edges = trails.edges[:, ::-1] if way.backwards else trails.edges
-            sizes = np.full(len(edges), edges.shape[1])
-            output.set(way.slot, Lists.of(Relationships(edges.ravel(), view), sizes))
+            sizes = np.arange(length + 1 - len(ends), length + 1).repeat(count)
+            edges, starts = trails.edges, np.tile(length * np.arange(count), len(ends))
+            if way.backwards:
+                edges, starts = edges[:, ::-1], starts + length - sizes
+            output.set(way.slot, Lists(Relationships(edges.ravel(), view), starts, sizes))
         if way.closes:
-            return output.where(self.numbers(output, way.far) == trails.ends)
-        output.set(way.far, Nodes(trails.ends, view))
+            return output.where(self.numbers(output, way.far) == ends.ravel())
+        output.set(way.far, Nodes(ends.ravel(), view))
         return output
 
 
 @dataclass
-class CachedReach(HopStage):
+class CachedReach(VarLengthStage):
     """Finds each reachable node once per row, as :class:`~..reach.Reach` does."""
 
     excludes_start: bool
     length: int | None
-    first: int | None
-    order_tag: int | None
-
-    def accept(self, batch: Batch) -> Batches:
-        return in_input_order(self.run, batch.columnar(), self.order_tag, self._search)
 
     async def _search(self, batch: Batch) -> AsyncGenerator[Batch, None]:
-        rows, nears, traversal = await self.prepared(batch)
-        begin, count = 0, 1
+        rows, _, traversal = await self.prepared(batch)
+        way, begin, count = self.way, 0, 1
+        revisits = way.least > 0 and not self.excludes_start and way.direction != "both"
         while begin < len(rows):
-            group, visited = rows.slice(begin, begin + count), DenseIds()
-            starts = nears[begin : begin + count]
+            group = rows.slice(begin, begin + count)
+            search = self.breadth_first(group, way.near, traversal, revisits_roots=revisits)
             try:
-                async with aclosing(self._matches(group, starts, traversal, visited)) as outputs:
+                async with aclosing(self._matches(group, traversal, search)) as outputs:
                     async for output in outputs:
                         yield output
             finally:
                 self.release()
             begin += count
-            is_small = _GROUP_GROWTH * visited.count < _VISITED_PER_GROUP
+            is_small = _GROUP_GROWTH * search.size < _VISITED_PER_GROUP
             count = count * _GROUP_GROWTH if is_small else max(count // 2, 1)
 
     async def _matches(
-        self, rows: ColumnBatch, starts: Array, traversal: Traversal, visited: DenseIds
+        self, rows: ColumnBatch, traversal: Traversal, search: BreadthFirstSearch
     ) -> AsyncGenerator[Batch, None]:
         targets = self.numbers(rows, self.way.far) if self.way.closes else None
         is_open = np.ones(len(rows), np.bool_)
-        may_return = is_open.copy() if targets is None else targets == starts
-        async with aclosing(self._reached(rows, starts, may_return, traversal, visited)) as found:
+        may_return = is_open.copy() if targets is None else targets == search.roots.vertices
+        async with aclosing(self._reached(rows, may_return, traversal, search)) as found:
             async for owners, nodes, lengths in found:
                 output = rows.take(owners)
                 if self.length is not None:
-                    output.set(self.length, Numbers(np.full(len(owners), lengths, np.int64)))
+                    output.set(self.length, Numbers(lengths))
                 if targets is None:
                     output.set(self.way.far, Nodes(nodes, self.run.graph))
                     yield output
@@ -194,36 +252,17 @@ class CachedReach(HopStage):
                     return
 
     async def _reached(
-        self,
-        rows: ColumnBatch,
-        starts: Array,
-        may_return: Array,
-        traversal: Traversal,
-        visited: DenseIds,
-    ) -> AsyncGenerator[tuple[Array, Array, Array | int], None]:
+        self, rows: ColumnBatch, may_return: Array, traversal: Traversal, search: BreadthFirstSearch
+    ) -> AsyncGenerator[tuple[Array, Array, Array], None]:
         """Yield new pairs of the index of a row and a node, with their depth, level by level.
 
         An undirected cycle takes a search of its own, so it is sought only where ``may_return``.
         """
-        way, owners = self.way, np.arange(len(starts))
-        if way.least == 0 or self.excludes_start or way.direction == "both":
-            # Otherwise a cycle reaches the start like any node.
-            await visited.assign_growing(self.run, pair_keys(owners, starts), self.keep)
-        if way.least == 0 and not self.excludes_start:
-            yield owners, starts, 0
-        frontier, depth, sizes = [(owners, starts)], 0, self.run.graph.sizes(self.first)
-        while frontier and depth != way.most:
-            level, frontier, depth = frontier, [], depth + 1
-            for some, nodes in level:
-                async with aclosing(self._steps(rows, traversal, some, nodes, sizes)) as steps:
-                    async for places, fars in steps:
-                        of_hops = some.take(places)
-                        pairs = pair_keys(of_hops, fars)
-                        _, new = await visited.assign_growing(self.run, pairs, self.keep)
-                        if len(new):
-                            self.keep(_FRONTIER_BYTES * len(new))
-                            frontier.append((of_hops.take(new), fars.take(new)))
-                            yield *frontier[-1], depth
+        way, (_, owners, starts, _) = self.way, search.roots
+        async with aclosing(search.levels(self.most, self.first)) as parts:
+            async for part in parts:
+                if part is not search.roots or not (way.least or self.excludes_start):
+                    yield part.trees, part.vertices, part.depths
         if way.least and way.direction == "both" and not self.excludes_start:
             owners = owners[may_return]
             lengths = await self._cycles(rows.take(owners), starts.take(owners), traversal)
@@ -244,8 +283,7 @@ class CachedReach(HopStage):
             await self.run.spend(30 + len(hops.fars) // 20)
             places, fars = hops.owners, hops.fars
             if with_edges:
-                mask = np.ones(len(fars), np.bool_)
-                await restrict(mask, self.run, self.way, rows, owners.take(places), hops.edges)
+                mask = await self.allowed(rows, owners.take(places), hops.edges)
                 places, fars = places[mask], fars[mask]
             if len(fars):
                 yield places, fars

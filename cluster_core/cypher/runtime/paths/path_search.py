@@ -16,6 +16,7 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing
+from functools import partial
 from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -29,6 +30,7 @@ from cluster_core.cypher.runtime.context import (
     Row,
     emptying,
 )
+from cluster_core.cypher.runtime.paths.distances import Distances
 from cluster_core.cypher.runtime.paths.repeat import EDGE_BYTES, Edge, Step
 from cluster_core.cypher.runtime.pipeline import batched
 
@@ -76,11 +78,12 @@ class StateGraph:
         """The states in which the pattern is complete."""
         self._keep = keep
         self._segments = segments
+        self._distances: Distances | None = None
         self._states: defaultdict[_Phase, dict[EntityId, int]] = defaultdict(dict)
         self._frontier: dict[_Phase, list[int]] = {}
         self._coming: defaultdict[int, list[tuple[_Phase, EntityId, _Arrival]]] = defaultdict(list)
         """By length, the arrivals beyond the radius."""
-        self._length_max = sum(
+        self.length_max = sum(
             math.inf if it.most is None else it.most * len(it.step.relationships) for it in segments
         )
         # If only one segment varies, the total length enforces its upper bound without more states.
@@ -89,14 +92,22 @@ class StateGraph:
     def start(self, node: EntityId) -> None:
         self._coming[0].append(((0, 0), node, (0, _ORIGIN, ())))
 
+    def restrict(self, distances: Distances, length: int) -> None:
+        """Leave out the states that are on no walk of up to ``length`` to one far end."""
+        self._distances, self.length_max = distances, min(self.length_max, length)
+
+    @property
+    def width(self) -> int:
+        return sum(map(len, self._frontier.values()))
+
     @property
     def is_complete(self) -> bool:
-        return self.radius >= self._length_max or not (self._frontier or self._coming)
+        return self.radius >= self.length_max or not (self._frontier or self._coming)
 
     @property
     def horizon(self) -> float:
         """All matches up to this length are walks among the known states."""
-        return self._length_max if self.is_complete else self.radius
+        return self.length_max if self.is_complete else self.radius
 
     async def grow(self) -> list[int]:
         """Increase the radius by one, and return the new end states."""
@@ -132,8 +143,11 @@ class StateGraph:
         is_counted = done < segment.least or (self._counts_most and segment.most is not None)
         following, size = (index, done + is_counted), len(segment.step.relationships)
         length = self.radius + size
+        left = self.length_max - length
+        is_near = None if self._distances is None else partial(self._distances.within, left)
         for some in batched(states):
-            async with aclosing(segment.step.matches(self.run, self._starts(some))) as batches:
+            batches = segment.step.matches(self.run, self._starts(some), is_near)
+            async with aclosing(batches):
                 async for matches in batches:
                     self._keep(EDGE_BYTES * size * len(matches))
                     self._coming[length] += [

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
+from cluster_core.columns.arrays import Array
 from cluster_core.common.types import EntityId
-from cluster_core.cypher.runtime.batches import Batch
+from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.hops import HopSpec
-from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, flow
+from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, flow_batches
+from cluster_core.cypher.runtime.vectors import Vector
 from cluster_core.cypher.values import Relationship
 
 __all__ = ["EDGE_BYTES", "Edge", "Repeat", "Step", "barred_edges", "relationships_of"]
@@ -53,19 +55,29 @@ class Step:
     tag: int
 
     async def matches(
-        self, run: ExecutionContext, starts: Iterable[tuple[Row, EntityId]]
+        self,
+        run: ExecutionContext,
+        starts: Iterable[tuple[Row, EntityId]],
+        is_wanted: Callable[[Vector], Awaitable[Array]] | None = None,
     ) -> AsyncGenerator[list[tuple[int, EntityId, tuple[Edge, ...]]], None]:
-        """Yield batches of matches: the index of the start, the far node, and the edges."""
+        """Yield batches of matches: the index of the start, the far node, and the edges.
+
+        ``is_wanted`` masks the far nodes, before any object is made for a match.
+        """
         far, slots, tag = self.far, self.relationships, self.tag
         rows = []
         for index, (row, node) in enumerate(starts):
             rows.append(copy := row.copy())
             copy[self.near], copy[tag] = run.store.node(node), index
         await run.spend(READ_WORK + len(rows))
-        async with aclosing(flow(self.pipeline, run, rows, (tag, far, *slots))) as batches:
+        async with aclosing(flow_batches(self.pipeline, run, RowBatch(rows))) as batches:
             async for batch in batches:
-                yield [(row[0], row[1].id, tuple(map(_edge_of, row[2:]))) for row in batch]
-                await run.spend(len(batch) * (2 + len(slots)))
+                wanted = batch.where(await is_wanted(batch.column(far))) if is_wanted else batch
+                for part in wanted.slices(BATCH):
+                    columns = (part.column(slot).values() for slot in (tag, far, *slots))
+                    found = zip(*columns, strict=True)
+                    yield [(row[0], row[1].id, tuple(map(_edge_of, row[2:]))) for row in found]
+                    await run.spend(len(part) * (3 + len(slots)))
 
 
 class _Trail(NamedTuple):

@@ -6,13 +6,18 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, closing
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import pairwise
 from typing import Final
 
+from cluster_core.columns.read_log import Lists
+from cluster_core.columns.traversal import Traversal
 from cluster_core.common.large_heaps import finish_later
+from cluster_core.common.types import EntityId
 from cluster_core.cypher.parser.expressions import Selector
 from cluster_core.cypher.runtime.context import BATCH, Row, Rows
 from cluster_core.cypher.runtime.operators.hops import with_nodes
+from cluster_core.cypher.runtime.paths.distances import Distances
 from cluster_core.cypher.runtime.paths.path_search import (
     Segment,
     ShortestTrails,
@@ -30,6 +35,10 @@ from cluster_core.cypher.runtime.pipeline import (
 
 __all__ = ["SelectPaths"]
 
+_PRUNED_WIDTH_MIN: Final = 32
+_PRUNED_LENGTHS: Final = 8
+_PRUNED_ROWS_MAX: Final = 8
+"""Further rows with the same near end are served better by the state graph that they share."""
 _PATHS_AT_A_TIME: Final = 32
 _BATCH_HOPS: Final = 2 * BATCH
 """A batch of output ends when its paths have so many nodes."""
@@ -62,6 +71,9 @@ class SelectPaths(Stage):
     backwards: bool
     inputs: tuple[int, ...] | None
     """The slots that the segments' conditions read, or None if one of them is random."""
+    backward: Lists | None
+    """On the column cache: the adjacency lists that lead back along any link of the pattern."""
+    _pruned_rows: int = field(default=0, init=False)
     _graph: StateGraph | None = field(default=None, init=False)
     _ready: Rows = field(default_factory=list, init=False)
     _ready_hops: int = field(default=0, init=False)
@@ -69,7 +81,8 @@ class SelectPaths(Stage):
     async def feed(self, rows: Rows) -> Batches:
         rows = with_nodes(rows, self.near)
         for row in rows if self.far is None else with_nodes(rows, self.far):
-            async with aclosing(self._search(self._graph_for(row), row)) as batches:
+            search = self._search if self.far is None else self._search_to
+            async with aclosing(search(self._graph_for(row), row)) as batches:
                 async for batch in batches:
                     yield batch
         yield self._taken()
@@ -89,6 +102,7 @@ class SelectPaths(Stage):
             self.release()
         self._graph = StateGraph(self.run, self.keeper(), self.segments, row)
         self._graph.start(row[self.near].id)
+        self._pruned_rows = 0
         return self._graph
 
     def freeing(self) -> Iterator[None]:
@@ -96,11 +110,7 @@ class SelectPaths(Stage):
 
     async def _search(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows, None]:
         assert self.selector.count is not None
-        target = None if self.far is None else row[self.far].id
-        while target is not None and target not in graph.ends and not graph.is_complete:
-            yield self._taken()
-            await graph.grow()
-        ends = [graph.ends[target]] if target in graph.ends else []
+        ends: list[int] = []
         waiting: defaultdict[int, list[_Partition]] = defaultdict(list)
         while True:
             due = [_Partition(end, self.selector.count) for end in ends]
@@ -113,11 +123,58 @@ class SelectPaths(Stage):
                 if partition.wanted:
                     waiting[graph.radius + partition.patience].append(partition)
                     partition.patience *= 2
-            if graph.is_complete or (target is not None and not waiting):
+            if graph.is_complete:
                 return
             yield self._taken()
-            reached = await graph.grow()
-            ends = reached if target is None else []
+            ends = await graph.grow()
+
+    async def _search_to(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows, None]:
+        """Like :meth:`_search`, for a bound far end."""
+        assert self.selector.count is not None
+        assert self.far is not None
+        partition, target, due = _Partition(0, self.selector.count), row[self.far].id, 0
+        async with aclosing(self._growing(graph, row, target)) as graphs:
+            async for grown in graphs:
+                if target in grown.ends and (grown.is_complete or grown.radius >= due):
+                    partition.end = grown.ends[target]
+                    async with aclosing(self._select(grown, row, partition)) as batches:
+                        async for batch in batches:
+                            yield batch
+                    due = grown.radius + partition.patience
+                    partition.patience *= 2 if grown is graph else 1
+                if not partition.wanted or grown.horizon >= graph.length_max:
+                    return
+                yield self._taken()
+
+    async def _growing(
+        self, graph: StateGraph, row: Row, target: EntityId
+    ) -> AsyncGenerator[StateGraph, None]:
+        """Yield ``graph`` at each radius. Once it is wide, first yield a few pruned graphs."""
+        backward = self.backward if self._pruned_rows < _PRUNED_ROWS_MAX else None
+        yield graph
+        while backward is None or graph.width < _PRUNED_WIDTH_MIN:
+            await graph.grow()
+            yield graph
+        self._pruned_rows += 1
+        run, account = self.run, partial(Stage, run=self.run, seed=self.seed)
+        with closing(account()) as memory:
+            distances = Distances(
+                run, await Traversal.of(run.graph, *backward), target, memory.keep
+            )
+            for length in range(graph.radius + 1, graph.radius + 1 + _PRUNED_LENGTHS):
+                with closing(account()) as states:
+                    pruned = StateGraph(run, states.keep, self.segments, row)
+                    pruned.restrict(distances, length)
+                    pruned.start(row[self.near].id)
+                    while not pruned.is_complete and states.kept_bytes < FREED_AT_ONCE_BYTES:
+                        await pruned.grow()
+                    if not pruned.is_complete:
+                        finish_later(pruned.freeing())
+                        break
+                    yield pruned
+        while True:
+            await graph.grow()
+            yield graph
 
     async def _select(
         self, graph: StateGraph, row: Row, partition: _Partition
@@ -142,7 +199,7 @@ class SelectPaths(Stage):
                     if self._ready_hops >= _BATCH_HOPS or len(self._ready) > BATCH // 2:
                         yield self._taken()
                 partition.wanted -= groups and has_paths
-        partition.searched = graph.horizon
+        partition.searched = max(partition.searched, graph.horizon)
 
     def _taken(self) -> Rows:
         batch, self._ready, self._ready_hops = self._ready, [], 0

@@ -114,9 +114,10 @@ def test_dense_ids_number_keys_by_first_occurrence(seed, rows):
     for span in (5, 300, 300, 40_000, 1 << 20, 50, 1 << 62, 300):
         keys = low + random.integers(0, span, random.integers(1, rows))
         before = len(known)
+        assert table.find(keys).tolist() == [known.get(key, -1) for key in keys.tolist()]
         expected = [known.setdefault(key, len(known)) for key in keys.tolist()]
         ids, firsts = table.assign(keys)
-        assert ids.tolist() == expected
+        assert ids.tolist() == table.find(keys).tolist() == expected
         assert ids[firsts].tolist() == list(range(before, len(known)))
         assert (
             firsts.tolist()

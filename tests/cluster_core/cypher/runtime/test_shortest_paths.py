@@ -11,7 +11,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
-from cluster_core.cypher.runtime.cached.shortest_path import CachedShortest
+from cluster_core.cypher.runtime.cached import shortest_path as cached_paths
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.paths import shortest_path
 from tests.cluster_core.cypher.town import rows_of, value_of
@@ -48,6 +48,16 @@ async def node():
         await create(node, "Chain", CHAIN, [[i, i + 1, 0] for i in range(CHAIN - 1)])
         await create(node, "Tree", TREE, [[(i - 1) // 4, i, 0] for i in range(1, TREE)])
         yield node
+
+
+@pytest.fixture(autouse=True)
+def _on_the_store(monkeypatch):
+    monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf)
+
+
+@pytest.fixture(params=[0, math.inf], ids=["cache", "store"])
+def _on_either(request, monkeypatch):
+    monkeypatch.setattr(store, "CACHED_COST_MIN", request.param)
 
 
 @pytest.fixture
@@ -98,6 +108,7 @@ async def test_a_few_pairs_are_searched_from_both_ends(node, expanded, ends):
     assert sum(expanded) < TREE / 10
 
 
+@pytest.mark.usefixtures("_on_either")
 async def test_trees_of_many_sources_stay_within_the_memory_limit(node, monkeypatch):
     """Each source occurs three times and each target once. All trees together take over 16 MiB."""
     statement = """MATCH (a:Tree) WHERE a.i < 360 UNWIND range(0, 2) AS k
@@ -107,6 +118,7 @@ async def test_trees_of_many_sources_stay_within_the_memory_limit(node, monkeypa
     assert await value_of(node, statement) == 3 * 360
 
 
+@pytest.mark.usefixtures("_on_either")
 async def test_a_random_predicate_is_drawn_again_for_each_row(node):
     statement = """MATCH (a:Chain {i: 0}), (b:Chain {i: 1}) UNWIND range(1, 100) AS i
         MATCH p = ANY SHORTEST (a)-[r WHERE rand() < 0.5]->{1,2}(b) RETURN count(p)"""
@@ -125,9 +137,10 @@ def trails(edges, start, arrow, most):
             waiting += [(far, (*walked, k)) for far in fars if k not in walked]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(14))
 async def test_shared_searches_agree_with_brute_force(node, monkeypatch, seed):
     chance = random.Random(seed)
+    monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf if seed < 12 else 0)
     if seed % 2:  # levels of several batches, output in several batches, and evictions
         monkeypatch.setattr(shortest_path, "BATCH", 2)
         monkeypatch.setattr(shortest_path, "_IDLE_MEMORY_SHARE", 1 / 2_000)
@@ -185,8 +198,8 @@ async def test_a_search_on_arrays_finds_a_path_as_short_as_one_on_objects(node, 
     dice, label, searches = random.Random(seed), f"Arrays{seed}", []
     edges = [[dice.randrange(30), dice.randrange(30), dice.randrange(4)] for _ in range(55)]
     await create(node, label, 30, edges)
-    search = CachedShortest._search
-    monkeypatch.setattr(CachedShortest, "_search", lambda *it: searches.append(1) or search(*it))
+    meet = cached_paths.meet
+    monkeypatch.setattr(cached_paths, "meet", lambda *it: searches.append(1) or meet(*it))
     if seed:
         monkeypatch.setattr(GraphView, "limit_batches", lambda view, _: limit_batches(view, 2))
     lengths = set()
