@@ -28,13 +28,13 @@ from cluster_core.raft import (
     decode_configuration,
 )
 from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
-from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.applied_catalogs import AppliedCatalogs
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import Draft, Evaluation, read_horizon
 from cluster_core.replication.locking.intents import IntentIndex, decode_stored_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
+from cluster_core.replication.scope import Scope
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 from cluster_core.storage.cache import RecordCache
@@ -107,8 +107,6 @@ class Replica:
     tables_applied: int = 0
     bytes_applied: int = 0
     """The size of the applied commands, and of the intents that they committed."""
-    changes_applied: int = 0
-    """An estimate of the entries that they added to the change log."""
 
     _awaited_index: int = 0
 
@@ -135,7 +133,7 @@ class Replica:
         config: RaftConfig,
         random: Random,
         mark: Callable[[Replica], None],
-        holds: AckBarrier,
+        scope: Scope[Replica],
         record_cache: RecordCache,
         before: Replica | None = None,
     ) -> None:
@@ -150,7 +148,7 @@ class Replica:
         deleted, so scanning the store for them would mostly read tombstones.
         """
         self.evaluation: Evaluation | None = None
-        self.holds = holds
+        self.scope = scope
         self.commands_applied = 0
         self.dedupe_refused: frozenset[bytes] = frozenset()
         """Clients over their quota of idempotency records (``txn/idempotency.py``)."""
@@ -611,7 +609,7 @@ class Replica:
             if key[2] == _RECORD:
                 self.records[key] = values[at]
             elif key[2] == _CHANGE:
-                self.changes_applied += 1
+                self.scope.changes_applied += 1
         if written[0] == self._mode_key:
             self._enter(batch, decode_mode(values[0]))
 
@@ -636,7 +634,7 @@ class Replica:
         written, values = intent.committed(self.group, commit)
         self._record_cache.forget(self.group, written)
         self.bytes_applied += intent.written_bytes
-        self.changes_applied += intent.estimated_changes
+        self.scope.changes_applied += intent.estimated_changes
         batch.put_all(DATA, written, values)
 
     def _index_intents(self, command: Command) -> None:
@@ -661,7 +659,7 @@ class Replica:
         if self.evaluation is not None:
             self.evaluation.applied(self.applied)
         for future, timestamp in self._outcomes:
-            self.holds.answer(future, timestamp)
+            self.scope.holds.answer(future, timestamp)
         self._outcomes.clear()
         for waiters in (self._applied_waiters, self._leading_waiters):
             if waiters:

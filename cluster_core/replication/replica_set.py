@@ -22,7 +22,6 @@ from cluster_core.common.ports import Engine, Random
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
 from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.raft import Configuration
-from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.replica import Replica, Room
 from cluster_core.replication.scope import Scope
 from cluster_core.replication.watches import Watch
@@ -55,7 +54,7 @@ class ReplicaSet(ABC):
         self.awake: Final[dict[GroupId, Replica]] = {}
         """The replicas that are not quiescent, and those that became so since the last tick."""
         self._watches: list[Watch] = []
-        self._scopes: dict[GroupId, Scope] = {}
+        self._scopes: dict[GroupId, Scope[Replica]] = {}
         self.pacer: Final = Pacer()
         self.record_cache: Final = RecordCache(
             engine, config.storage.cache_bytes_max, memory, lambda: clock.latest
@@ -117,7 +116,7 @@ class ReplicaSet(ABC):
             config=self._config.raft,
             random=self._random,
             mark=self.mark,
-            holds=AckBarrier(self._clock) if scope is None else scope.holds,
+            scope=scope or Scope(None, self._clock),
             record_cache=self.record_cache,
             before=before,
         )
@@ -168,18 +167,18 @@ class ReplicaSet(ABC):
 
     # Databases.
 
-    def scope(self, partitions: Partitions) -> Scope:
+    def scope(self, partitions: Partitions) -> Scope[Replica]:
         """The scope of a database. It is created on first use, and lasts until it is ended."""
         scope = self._scopes.get(partitions.groups[0])
         if scope is not None and scope.partitions == partitions:
             return scope
         scope = Scope(partitions, self._clock)
         for group in partitions.groups:
-            if (dropped := self._scopes.get(group)) is not None:
+            if (dropped := self._scopes.get(group)) and dropped.partitions is not None:
                 self.end_scope(dropped.partitions)
             self._scopes[group] = scope
             if (replica := self.find(group)) is not None:
-                replica.holds = scope.holds
+                replica.scope = scope
             if group in self.replicas:
                 scope.replicas[group] = self.replicas[group]
         return scope

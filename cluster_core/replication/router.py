@@ -69,7 +69,7 @@ class Router:
         """The groups that may be reached. A closed view has none, since they may be reused."""
         self.tables = tables
         self.partitions: Final = partitions
-        scope = host.scope(partitions)
+        scope = self.scope = host.scope(partitions)
         self.replicas: Final = scope.replicas
         """The local replicas of :attr:`partitions` that may serve requests, in no order."""
         self._reachable: Final = host.replicas if view_of is None else scope.replicas
@@ -400,7 +400,7 @@ class confirm:  # noqa: N801
 async def _confirmed(replica: Replica, evaluation: Evaluation | None, index: int) -> None:
     await replica.read_barrier()
     await replica.reached_while_leading(index)
-    await replica.holds.passed(replica.applied_timestamp)
+    await replica.scope.holds.passed(replica.applied_timestamp)
     if evaluation is None or replica.evaluation is not evaluation:
         raise NoLeader("leadership was lost; ask again")
     replica.require_untorn(evaluation)

@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId
 from cluster_core.replication.ack_barrier import AckBarrier
-from cluster_core.replication.replica import Replica
 
 __all__ = ["Scope"]
 
+ReplicaT = TypeVar("ReplicaT")
 
-class Scope:
+
+class Scope(Generic[ReplicaT]):
     """The local replicas of ``partitions``, and the barrier that delays their responses.
 
     The host keeps ``replicas`` current. Code that looks a group up there cannot reach another
     database, whatever a peer's request names.
     """
 
-    __slots__ = ("holds", "partitions", "replicas")
+    __slots__ = ("changes_applied", "holds", "partitions", "replicas")
 
-    def __init__(self, partitions: Partitions, clock: HybridClock) -> None:
+    def __init__(self, partitions: Partitions | None, clock: HybridClock) -> None:
         self.partitions: Final = partitions
-        self.replicas: Final[dict[GroupId, Replica]] = {}
+        self.replicas: Final[dict[GroupId, ReplicaT]] = {}
         self.holds: Final = AckBarrier(clock)
+        self.changes_applied = 0
+        """An estimate of the entries that the replicas have added to their change logs."""

@@ -45,11 +45,11 @@ class Backlog:
         self.is_in_burst = now < self._burst_until
 
     def applied(self) -> int:
-        return sum([replica.changes_applied for replica in self._router.replicas.values()])
+        return self._router.scope.changes_applied
 
     def committed_s(self) -> float:
         """The time to read what is in the change log."""
-        return self._seconds(max(self.applied() - self.cached, 0))
+        return self._seconds(self.applied() - self.cached)
 
     def expected_s(self, point: ReadPoint) -> float:
         """The time to reach ``point``, including the wait for intents."""
