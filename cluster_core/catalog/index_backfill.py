@@ -105,19 +105,16 @@ class IndexBackfill:
         """Start the catalog's new indexes and lift its dropped constraints, until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
-            await looks.next()
             await self._gather(looks)
             await self._lift_all()
             catalog = self._table.cache()
-            if not catalog.by_id:
-                self._partitions.clear()
-                continue
             behind = [
                 one for one in self._building() if catalog.changing or not one.has_compared(catalog)
             ]
             if behind:
                 await self._begin_all(behind)
                 self._started.set()
+            await looks.next()
 
     async def _gather(self, looks: Ticker) -> None:
         """Wait out a burst of declarations, so that they share one command in each partition.
@@ -138,13 +135,13 @@ class IndexBackfill:
         """Backfill the started indexes and clear the dropped ones, until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
-            await looks.next_or(self._started)
             await self._drop_all()
             started = {index for one in self._partitions.values() for index in one.cursors}
             for index in sorted(started):
                 definition = self._table.cache().by_id.get(index)
                 if definition is not None and definition.state < IndexState.DROPPING:
                     await self._backfill(definition)
+            await looks.next_or(self._started)
 
     def _dropped(self) -> list[IndexDefinition]:
         changing = self._table.cache().changing.values()

@@ -160,8 +160,6 @@ class IndexTable:
         self._config = config
         self._engine = engine
         self.progress = IndexProgress(router, engine)
-        self.has_searches = asyncio.Event()
-        """Set once a search index has been declared."""
         self._cache = IndexCache()
         self._cached: Replica | None = None
         self._changed: set[int] = set()
@@ -410,13 +408,11 @@ class IndexTable:
         """Advance the definitions while this server leads the meta group, until cancelled."""
         looks = Ticker(ADVANCE_EVERY_S)
         while True:
-            await looks.next()
-            if self.cache().searches:
-                self.has_searches.set()
             try:
                 await self._advance()
             except KotobaError as error:
                 log.debug("advancing the indexes failed and will be retried: %s", error.detail)
+            await looks.next()
 
     async def _advance(self) -> None:
         """Poll the partitions and advance finished indexes."""

@@ -72,7 +72,7 @@ class Supervisor:
     def start(self, name: str, work: Work, *, may_return: bool = False) -> asyncio.Task[None]:
         """Run ``work()`` until cancelled. Restart it if it crashes or, unless ``may_return``, if it
         returns. ``work`` must not leave tasks of its own running when it ends."""
-        restarting = _restart_on_crash(name, work, self._history(name), may_return=may_return)
+        restarting = _restart_on_crash(name, work, self.register(name), may_return=may_return)
         return spawn(restarting, name=name)
 
     def start_once(self, name: str, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
@@ -86,9 +86,13 @@ class Supervisor:
         task.add_done_callback(record)
         return task
 
+    def register(self, name: str) -> _History:
+        """List a task in the statuses from now on, whether or not it has run."""
+        return self._histories.setdefault(name, _History())
+
     def record_fatal(self, name: str, error: BaseException) -> None:
         """Record a crash that only a restart of the process repairs. The caller logs it."""
-        history = self._history(name)
+        history = self.register(name)
         history.add(error)
         history.is_fatal = True
 
@@ -102,9 +106,6 @@ class Supervisor:
     def failing(self) -> list[TaskStatus]:
         """The tasks that failed recently or fatally."""
         return [task for task in self.statuses() if task.is_failing]
-
-    def _history(self, name: str) -> _History:
-        return self._histories.setdefault(name, _History())
 
 
 async def _restart_on_crash(name: str, work: Work, history: _History, *, may_return: bool) -> None:

@@ -22,7 +22,7 @@ class AppliedCatalogs:
         self.changed_indexes: Final[dict[int, set[int]]] = {}
         """The index changes that a database's cache has yet to read. The cache adds its entry."""
         self.changed: Final[set[int]] = set()
-        """The databases, other than the default, with changes that upkeep has yet to look at."""
+        """The databases with changes that upkeep has yet to look at."""
 
     def mode(self, database: int) -> Mode:
         mode = self._modes.get(database)
@@ -44,8 +44,7 @@ class AppliedCatalogs:
 
     def _note_key(self, key: bytes) -> int:
         database, rest = keys.split_catalog(key)
-        if database:
-            self.changed.add(database)
+        self.changed.add(database)
         if rest.startswith(keys.INDEX) and database in self.changed_indexes:
             self.changed_indexes[database].add(int.from_bytes(rest[1:], "big"))
         return database

@@ -31,6 +31,8 @@ RECONNECT_S = 0.5
 CONNECT_S = 5.0
 """The same for peers that have not connected since this server started."""
 
+WARM_DATABASES_MAX: Final = 100
+
 _KEPT_SINCE: Final = attrgetter("horizon", "mode.begins")
 """The terms of ``Replica.kept_since``, which would take a call for each replica."""
 
@@ -102,6 +104,11 @@ class Router:
     def for_catalog(self) -> Router:
         """The server's router, which also reaches the meta group."""
         return self._server
+
+    @property
+    def stays_warm(self) -> bool:
+        """True if the database has enough of all partitions to keep its caches warm while idle."""
+        return self.partitions.count * WARM_DATABASES_MAX >= len(self.tables)
 
     @property
     def is_closed(self) -> bool:

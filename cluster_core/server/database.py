@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Literal, Protocol
 
@@ -106,7 +106,6 @@ class Shared(Protocol):
     targets: Targets
     supervisor: Supervisor
     new_databases: NewDatabases
-    bus: EventBus
     events: EventReporter
     http_get: HttpGet | None
     settings: Callable[[], Sequence[Setting]]
@@ -139,14 +138,8 @@ class Database:
         self.name = name
         self.router = router
         limits = self.config.limits
-        self.bus = (
-            EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
-            if self.id
-            else server.bus
-        )
-        """That of the default database outlives a reopening of the store."""
-        server.events.buses[self.id] = self.bus
-        self._has_duties = False
+        bus = EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
+        self.bus = server.events.buses.setdefault(self.id, bus)
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self.partitions = router.partitions
@@ -447,7 +440,6 @@ class Database:
             self._server.budgets.search_memories,
             self.sharding,
             self.router,
-            is_default=not self.id,
         )
 
     async def _serve_search(self, peer: NodeId, request: SearchRequest) -> SearchAnswer:
@@ -482,51 +474,45 @@ class Database:
 
     # Background work.
 
-    async def _run_searches(self) -> None:
-        """Maintain the search indexes, once there are any or their saved copies are left over."""
-        if self._search_folder is None or not self._search_folder.exists():
-            await self.indexes.has_searches.wait()
-        await self.searches.run()
-
     def _work(self, duties: Collection[Duty]) -> dict[str, Work]:
-        """Return the tasks for ``duties`` by name, and those that wait without a timer."""
+        """Return the tasks for ``duties`` by name, and the feed, which waits without a timer."""
         work: dict[str, Work] = {"change feed": self.feed.run}
         if "catalog" in duties:
             work["index table"] = self.indexes.run
             work["index starter"] = self._index_builder.run_starts
             work["index builder"] = self._index_builder.run
             work["restore"] = self.restores.driver.run
-        work["search indexes"] = self._run_searches
+        if "search" in duties:
+            work["search indexes"] = lambda: self.searches.run()  # noqa: PLW0108 (a lazy import)
         if "column cache" in duties and self.config.storage.column_cache_bytes_max:
-            work["column cache"] = partial(self.statements.columns.run, is_default=not self.id)
+            work["column cache"] = self.statements.columns.run
         if "edge repair" in duties and self._server.initial_cluster.lost:
             work["edge repair"] = self.edge_repair.run
         return work
 
     def start(self) -> None:
-        """Start the background tasks. Only the default database runs all of them at all times."""
         if not self.config.storage.column_cache_bytes_max:
             self._server.column_folder.for_database(self.id).clear()
-        self._run(self._work(() if self.id else ("catalog", "column cache", "edge repair")))
+        for name in self._work(("catalog", "search", "edge repair")):
+            self._server.supervisor.register(name)
+        self.attend_to({"search"} if self._search_folder and self._search_folder.exists() else ())
 
-    def attend_to(self, duties: set[Duty]) -> None:
-        """Run the tasks for ``duties`` and for a column cache that is in use, and stop others."""
+    def attend_to(self, duties: Collection[Duty]) -> None:
+        """Run the tasks for ``duties`` and for the caches that are in use, and stop the others."""
         self.restores.driver.applied()  # reports a change to subscribers
-        if "search" in duties:
-            self.indexes.has_searches.set()
-        if self._uses_column_cache:
-            duties = {*duties, "column cache"}
-        self._has_duties = bool(duties)
-        self._run(self._work(duties))
+        self._run(self._work({*duties, *self._own_duties()}))
+
+    def _own_duties(self) -> Iterator[Duty]:
+        built = vars(self)
+        if "search indexes" in self._tasks or ("searches" in built and self.searches.local):
+            yield "search"  # it never ends, because it also cleans up after dropped indexes
+        if self.router.stays_warm or ("statements" in built and self.statements.columns.is_in_use):
+            yield "column cache"
 
     @property
-    def _uses_column_cache(self) -> bool:
-        return "statements" in vars(self) and self.statements.columns.is_in_use
-
-    @property
-    def is_idle(self) -> bool:
-        """True if it has no duty, and no statement has caused one since."""
-        return not self._has_duties and not self._uses_column_cache
+    def is_settled(self) -> bool:
+        """True if it runs just the tasks that it needs without a duty from upkeep."""
+        return self._tasks.keys() == self._work(set(self._own_duties())).keys()
 
     def stop_tasks(self) -> None:
         self._run({})
@@ -556,7 +542,7 @@ class Database:
         """Stop all tasks. Requests in flight fail as not executed or with an unknown outcome."""
         self.stop_tasks()
         await asyncio.gather(*self._ending, return_exceptions=True)
-        if self.id:
+        if self.id:  # the bus and the scope of `neo4j` belong to the server
             self._server.events.buses.pop(self.id, None)
             self.bus.close()
             await self.router.close()

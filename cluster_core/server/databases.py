@@ -47,7 +47,7 @@ class OpenDatabases:
                 raise Unavailable(f"{self._server.node_id} is stopping")
             router = self._router.for_database(info.id, info.partitions)
             database = self.opened[info.id] = Database(self._server, info.name, router)
-            if info.id:
+            if info.id:  # the server starts the first one, once it is wired
                 database.start()
         return database
 

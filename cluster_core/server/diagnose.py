@@ -153,9 +153,7 @@ class Diagnostics:
     ) -> dict[int, list[IndexStatus] | None]:
         """Fetch the statuses of the unfinished constraints: no index can be conflicted."""
         node = self._node
-        changing = filter(
-            None, map(node.database_catalog.by_id, [0, *sorted(node.upkeep.changing)])
-        )
+        changing = filter(None, map(node.database_catalog.by_id, sorted(node.upkeep.changing)))
         opened = [node.databases.of(info) for info in changing if is_shown(info.name)]
         found = await asyncio.gather(*(_in_time(_constraints(each), deadline) for each in opened))
         return {database.id: statuses for database, statuses in zip(opened, found, strict=True)}

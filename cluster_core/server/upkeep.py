@@ -1,16 +1,15 @@
-"""Database upkeep: one loop starts and stops the polling tasks of all databases but the default.
+"""Database upkeep: one loop starts and stops the polling tasks of all databases.
 
-An idle database has none running, and need not be open. The loop finds the work from the applied
-catalog and the local replicas:
+An idle database need not be open. The loop finds the work from the catalog and the local replicas:
 
 =============  ==============================================================================
 duty           due on a server that
 =============  ==============================================================================
 catalog        leads the meta group during a restore or an index change, or leads a partition
                whose indexes differ from the catalog's
-search         has a replica of a database with search indexes
-column cache   has a replica of a large graph, or holds a cache that a statement has built
-edge repair    leads a partition that has not been repaired since a quorum-loss recovery
+search         has a replica of a database with search indexes, or keeps that database warm
+column cache   has a replica of a large graph, holds a cache, or keeps the database warm
+edge repair    has a replica that has not been repaired since a quorum-loss recovery
 =============  ==============================================================================
 
 Each task must survive a crash at any point, so it may be cancelled as soon as its work is done.
@@ -25,7 +24,7 @@ from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import META_GROUP
+from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.coordinator.derived.version_source import is_large_partition
 from cluster_core.graph.indexes.definitions import IndexState
 from cluster_core.jobs.ingest.job import JOB, decode_job
@@ -70,10 +69,10 @@ class DatabaseUpkeep:
         """For each database: the turn of its mode when last measured, and True if large."""
         self.changing: Final[set[int]] = set()
         """The databases with a restore under way, or an index being built or dropped."""
-        self._live: set[int] | None = None
+        self._live: set[int] = set()
+        self._complete: dict[GroupId, tuple[int, int, int]] = {}
+        """The database, turn and term in which each leader was found to have all ready indexes."""
         self._watch = server.host.watch()
-        self._idle: set[int] = set()
-        """The open databases that were idle in the previous periodic pass."""
 
     async def run(self) -> None:
         """Look after the databases, until cancelled."""
@@ -82,7 +81,7 @@ class DatabaseUpkeep:
         while True:
             await looks.next()
             changed = self._take_changes()
-            if self._source is not None and now() >= full_look_at:
+            if self._meta.replica is not None and now() >= full_look_at:
                 full_look_at = now() + FULL_LOOK_EVERY_S
                 changed |= await self._active()
             time_slice = TimeSlice(_DATABASES_PER_TURN)
@@ -92,11 +91,12 @@ class DatabaseUpkeep:
 
     def _take_changes(self) -> set[int]:
         replica = self._meta.replica
-        if replica is not self._source:  # a snapshot replaces the replica
-            self._source = replica
-            self._summaries.clear()
         if replica is None:
             return set()
+        if replica is not self._source:  # a snapshot replaces the replica
+            self._source = replica
+            self._complete.clear()
+            replica.catalogs.changed.update(self._summaries)
         changed = set(replica.catalogs.changed)
         replica.catalogs.changed.clear()
         for database in changed:
@@ -105,23 +105,16 @@ class DatabaseUpkeep:
 
     async def _active(self) -> set[int]:
         """Return the live databases whose duties may have changed while their catalog did not."""
-        live = await self._all()
-        woken = {info.id for info in map(self._catalog.of_group, self._watch.take()) if info}
-        opened = self._databases.opened
-        was_idle, self._idle = self._idle, {key for key in opened if opened[key].is_idle}
-        active = opened.keys() - (was_idle & self._idle)
-        return live & (woken | active | (live - self._summaries.keys()))
-
-    async def _all(self) -> set[int]:
-        """Return the live databases, and forget the others."""
-        live = {info.id for info in self._catalog.list() if info.id}
-        if self._live is None or self._live - live or (live and not self._live):
+        live = {info.id for info in self._catalog.list()}
+        if live != self._live:
             for database in (self._summaries.keys() | self._sizes.keys()) - live:
                 self._summaries.pop(database, None)
                 self._sizes.pop(database, None)
             await self._databases.delete_leftovers()
-        self._live = live
-        return live
+            self._live = live
+        woken = {info.id for info in map(self._catalog.of_group, self._watch.take()) if info}
+        active = {key for key, opened in self._databases.opened.items() if not opened.is_settled}
+        return live & (woken | active | (live - self._summaries.keys()))
 
     def _look(self, database: int) -> None:
         self.changing.discard(database)
@@ -136,7 +129,8 @@ class DatabaseUpkeep:
             self._databases.of(info).attend_to(duties)
 
     def _summarize(self, meta: Replica, database: int) -> _Summary:
-        definitions = read_definitions(self._server.engine, META_GROUP, database)
+        engine, own = self._server.engine, self._databases.opened.get(database)
+        definitions = own.indexes.known() if own else read_definitions(engine, META_GROUP, database)
         ready = [index.id for index in definitions if index.state is IndexState.READY]
         job = meta.state(JOB, database)
         summary = self._summaries[database] = _Summary(
@@ -151,17 +145,17 @@ class DatabaseUpkeep:
         found = map(self._server.host.replicas.get, info.partitions.groups)
         replicas = [replica for replica in found if replica is not None]
         led = [replica for replica in replicas if replica.evaluation is not None]
-        cluster = self._server.initial_cluster
+        cluster, opened = self._server.initial_cluster, self._databases.opened.get(info.id)
         duties: set[Duty] = set()
         if summary.is_changing and (leads_catalog or led):
             duties.add("catalog")
-        if summary.ready_indexes and any(_lacks(replica, summary) for replica in led):
+        if summary.ready_indexes and any(self._lacks(info, summary, replica) for replica in led):
             duties.add("catalog")
-        if summary.has_searches and replicas:
+        if summary.has_searches and (replicas or (opened and opened.router.stays_warm)):
             duties.add("search")
         if replicas and self._is_large(info, summary.turn, replicas[0]):
             duties.add("column cache")
-        if cluster.lost and not all(is_repaired(replica, cluster.cluster_id) for replica in led):
+        if cluster.lost and not all(is_repaired(local, cluster.cluster_id) for local in replicas):
             duties.add("edge repair")
         return duties
 
@@ -178,9 +172,13 @@ class DatabaseUpkeep:
             known = self._sizes[info.id] = turn, is_large
         return known[1]
 
-
-def _lacks(replica: Replica, summary: _Summary) -> bool:
-    """Return True if a leader has not built an index that is ready, as after a salvage."""
-    assert replica.evaluation is not None
-    own = map(replica.evaluation.definitions.get, summary.ready_indexes)
-    return any(index is None or index.state < IndexState.READY for index in own)
+    def _lacks(self, info: DatabaseInfo, summary: _Summary, replica: Replica) -> bool:
+        """Return True if a leader has not built an index that is ready, as after a salvage."""
+        assert replica.evaluation is not None
+        leadership = info.id, summary.turn, replica.raft.term
+        if self._complete.get(replica.group) != leadership:
+            own = map(replica.evaluation.definitions.get, summary.ready_indexes)
+            if any(index is None or index.state < IndexState.READY for index in own):
+                return True
+            self._complete[replica.group] = leadership
+        return False

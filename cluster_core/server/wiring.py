@@ -136,7 +136,6 @@ class Subsystems(ABC):
         self.config = config
         self.memory = memory
         self.targets = targets
-        self.bus = bus
         self.supervisor = supervisor
         self.tables = GroupTables(partition_table(initial_cluster))
         """The routing table of each group, kept current by ``placements`` and ``members``."""

@@ -405,23 +405,23 @@ class ColumnCache:
 
     # Upkeep.
 
-    async def run(self, *, is_default: bool = True) -> None:
+    async def run(self) -> None:
         """Build, advance and save the cache in the background, until cancelled.
 
         The cache of a large graph is built ahead of its first read. This happens at the start and
-        in each new epoch, such as after a bulk load or a restore. Databases other than the default
-        may be many, so they look less often, and close the cache of a small graph that is not read.
+        in each new epoch, such as after a bulk load or a restore. Unless the database stays warm,
+        it looks less often, and closes the cache of a small graph that is not read.
         """
         while True:
             epoch = self._epoch()
             if is_large := self._source.has_large_graph():
                 await self._build_when_readable()
             while self._epoch() == epoch:
-                look_s = RETRY_S if is_default else RARE_LOOK_S
+                look_s = RETRY_S if self._router.stays_warm else RARE_LOOK_S
                 await asyncio.sleep(BURST_LOOK_S if self.backlog.is_in_burst else look_s)
                 await self._keep_up()
                 await self._recover_from_writes()
-                if not (is_default or is_large) and self._is_idle():
+                if not (self._router.stays_warm or is_large) and self._is_idle():
                     is_large = self._source.has_large_graph()  # it may have grown
                     if not is_large:
                         await self._close_generation()

@@ -17,6 +17,7 @@ from cluster_core.coordinator.statements.execution import store
 from cluster_core.cypher import engine
 from cluster_core.errors import NoLeader, NotFound, Terminated, TooLarge
 from cluster_core.graph.model.events import Change, ClusterEvent
+from cluster_core.replication import router
 from cluster_core.storage import keys
 from cluster_core.txn.participant import Participant
 from tests.simulation.harness.loop import ProcessDied
@@ -111,7 +112,7 @@ def test_an_index_is_built_by_servers_that_restarted_and_have_no_client():
         assert index.state == "ready"
         for server in world.nodes:
             database = server.founded.databases.opened.get(shop.id)
-            assert database is None or database._tasks.keys() == {"change feed", "search indexes"}
+            assert database is None or database._tasks.keys() == {"change feed", "column cache"}
 
     play(3, scenario, config=TWO_PARTITIONS)
 
@@ -232,7 +233,11 @@ def test_alternating_between_databases_plans_nothing_again(monkeypatch):
     play(7, scenario, nodes=1, config=TWO_PARTITIONS)
 
 
-def test_an_idle_column_cache_gives_way_to_a_busy_one_and_is_closed_later(always_cached):
+def test_an_idle_column_cache_gives_way_to_a_busy_one_and_is_closed_later(
+    always_cached, monkeypatch
+):
+    monkeypatch.setattr(router, "WARM_DATABASES_MAX", 3)
+
     async def scenario(world):
         infos = await created(world, "shop", "blog")
         (node,) = world.nodes

@@ -51,7 +51,7 @@ as are live.
 """
 IDLE_S: Final = 30.0
 IDLE_SLOWDOWN: Final = 10
-"""A database other than the default, if unused for that long, looks so many times less often."""
+"""A database that is unused for that long looks so many times less often, unless it stays warm."""
 BUSY_PAUSE_S: Final = 0.001
 CRASH_PAUSE_S: Final = 10.0
 
@@ -79,8 +79,6 @@ class SearchIndexes:
         peers: list[SearchMemory],
         sharding: Sharding,
         router: Router,
-        *,
-        is_default: bool,
     ) -> None:
         self.workers: Final = workers
         self.metrics: Final = metrics
@@ -93,7 +91,6 @@ class SearchIndexes:
         self._memory = SearchMemory(
             budget, bytes_max, self._used_bytes, self._drop_historic, self._evict, peers
         )
-        self._is_default = is_default
         self._reported = 0, 0
         """This database's share of the backlog and of the indexes that are too large."""
         self._resources = Resources(
@@ -157,7 +154,7 @@ class SearchIndexes:
 
     def _slowdown(self) -> int:
         is_idle = asyncio.get_running_loop().time() > self._memory.used_at + IDLE_S
-        return IDLE_SLOWDOWN if is_idle and not self._is_default else 1
+        return IDLE_SLOWDOWN if is_idle and not self.router.stays_warm else 1
 
     def of(self, definition: IndexDefinition) -> LocalIndex:
         """Return an index of the local catalog for a client, which counts as a use."""
@@ -183,7 +180,6 @@ class SearchIndexes:
                 index.close()
                 return index
             self.local[definition.id] = index
-            self._table.has_searches.set()  # starts run(), even if the index is dropped at once
             upkeep = _Upkeep(index, self._resources, self._slowdown).run()
             self._upkeep[definition.id] = spawn(upkeep, name="search index upkeep")
         return index
