@@ -1,4 +1,4 @@
-"""Mutants of chunked detach-delete, which the detach workload detects."""
+"""Mutants of chunked detach-delete."""
 
 from __future__ import annotations
 
@@ -19,12 +19,16 @@ from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
-from tests.simulation.schedules.transactions import die_before_detaching
+from tests.simulation.schedules.transactions import (
+    die_before_detaching,
+    use_the_edges_of_a_deleted_hub,
+)
 
 __all__ = ["MUTANTS"]
 
 AREA = "Chunked deletion"
 HUBS = Plan(seconds=4, clients=0, bank_clients=0, detach_clients=4)
+DELETED_HUB = Everywhere(use_the_edges_of_a_deleted_hub, replace(SIM_CONFIG, limits=HUB_LIMITS))
 PARTIAL_DELETION = (
     "half an edge|half a hub|without an end|listed without|labels lacks|intents are left"
     "|was closed with"
@@ -132,28 +136,28 @@ MUTANTS = [
         broken=skips_a_chunk,
         area=AREA,
         rule="a hub's edges are deleted in every partition",
-        scenario=Whole(HUBS),
-        checker="transaction atomicity",
-        message=PARTIAL_DELETION,
-        first=1,
+        scenario=DELETED_HUB,
+        checker="schedule",
+        message="edges outlive",
+        within=3,
     ),
     Mutant(
         broken=skips_later_pages,
         area=AREA,
         rule="every page of a hub's edges is deleted",
-        scenario=Whole(HUBS),
-        checker="transaction atomicity",
-        message=PARTIAL_DELETION,
-        first=1,
+        scenario=DELETED_HUB,
+        checker="schedule",
+        message="edges outlive",
+        within=3,
     ),
     Mutant(
         broken=locks_no_far_ends,
         area=AREA,
         rule="a write of an edge waits for the deletion of either endpoint",
-        scenario=Whole(HUBS),
-        checker="transaction atomicity",
-        message=PARTIAL_DELETION,
-        first=1,
+        scenario=DELETED_HUB,
+        checker="schedule",
+        message="a write does not wait",
+        within=3,
     ),
     Mutant(
         broken=deletes_the_listed_half_first,
@@ -169,9 +173,9 @@ MUTANTS = [
         broken=reads_past_far_ends,
         area=AREA,
         rule="a read of an edge waits for the deletion of either endpoint",
-        scenario=Whole(HUBS),
-        checker="background error",
-        message="half a hub",
-        first=1,
+        scenario=DELETED_HUB,
+        checker="schedule",
+        message="a read does not wait",
+        within=10,
     ),
 ]

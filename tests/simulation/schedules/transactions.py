@@ -14,21 +14,24 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.common.types import Digest
-from cluster_core.errors import Conflict, KotobaError, OutcomeUnknown
+from cluster_core.errors import Conflict, KotobaError, NotFound, OutcomeUnknown
 from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
     DeleteNode,
+    UpdateEdge,
     UpdateNode,
 )
-from cluster_core.scan.plan import FindEdges
+from cluster_core.scan.plan import FindEdges, Get
 from cluster_core.storage import keys
+from cluster_core.txn.detach import PAGE_CHUNKS
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
 from tests.simulation.schedules.steps import (
+    CLOSED_S,
     FIVE_PARTITIONS,
     HeldUp,
     ask,
@@ -58,6 +61,7 @@ __all__ = [
     "lose_a_resolution",
     "lose_again_and_again",
     "time_out_while_committing",
+    "use_the_edges_of_a_deleted_hub",
     "write_in_every_order",
 ]
 
@@ -194,6 +198,30 @@ async def die_before_detaching(world: World) -> None:
     await at_rest(world, watch)
     found = await ask(home, FindEdges(limit=2 * count))
     assert len(found.rows) == len(made.results), "an aborted deletion has removed edges"
+
+
+async def use_the_edges_of_a_deleted_hub(world: World) -> None:
+    """An edge is read and updated after its target's deletion has committed, before any chunk."""
+    (group, hub), (_, leaf), *_ = (await at_home(world)).items()
+    home, _ = leading(world, group)
+    count = PAGE_CHUNKS * world.config.limits.detach_chunk_keys_max + 1
+    made = await transact(home, *[CreateEdge("T", leaf, hub)] * count)
+    edge = made.results[0].digest
+    await asyncio.sleep(CLOSED_S)
+    chunks = HeldUp(home.cluster.node.default.executor._transactions._deletion, "delete_edges")
+    deleting = asyncio.ensure_future(execute(home, DeleteNode(hub, detach=True)))
+    await chunks.begun()
+    reading = asyncio.ensure_future(ask(home, Get(cids=(edge,))))
+    updating = asyncio.ensure_future(execute(home, UpdateEdge(edge, {"n": 1}, source=leaf)))
+    await asyncio.sleep(0.2)
+    assert not updating.done(), "a write does not wait for the deletion"
+    assert not reading.done(), "a read does not wait for the deletion"
+    chunks.release()
+    await deleting
+    assert not (await ask(home, FindEdges(limit=count))).rows, "edges outlive their target"
+    assert not any((await reading).rows)
+    with pytest.raises(NotFound):
+        await updating
 
 
 async def delete_the_target_of_a_new_edge(world: World) -> None:
