@@ -13,6 +13,7 @@ from cluster_core.columns import builder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher import engine
 from cluster_core.cypher.runtime.cached import fragments
+from tests.cluster_core.cypher.logical.random_chains import MIXED, compare_chains
 from tests.cluster_core.cypher.planner.test_reachability import compare_searches
 from tests.cluster_core.cypher.runtime.test_cached_writes import compare_writes
 from tests.cluster_core.cypher.runtime.test_overlay import COMPARISONS
@@ -93,6 +94,14 @@ def test_overlays_agree_with_the_store(seed, compare, patch):
     patch.setattr(builder, "TAIL_ROWS_MIN", 1_000)
     patch.setattr(fragments, "ANSWER_BYTES_MAX", 1_000)
     on_shards(seed, lambda node, _: compare(node, Random(seed)), misses_max=3)
+
+
+def test_fragments_of_rewritten_plans_agree_with_local_plans(seed):
+    async def compare(node, _):
+        await node.execute_cypher(MIXED)
+        await compare_chains(node, Random(f"{seed} sharded"))
+
+    on_shards(seed, compare)
 
 
 def test_writes_after_fragments_agree_with_the_store(seed):
