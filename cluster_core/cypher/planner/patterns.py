@@ -811,9 +811,9 @@ class _CachedGraphPlanner(_GraphPlanner):
             expressions = [it.expression for it in on_far]
             condition = conjunction(expressions, self.builder) if on_far else None
             where = f" WHERE {self.formatter.all_of(expressions, ' AND ')}" if on_far else ""
-            name, stage = f"{name}From", partial(CachedShortestFrom, *common, condition)
+            name, stage = f"{name}From", partial(CachedShortestFrom, *common, condition=condition)
         elif not given["test"]:
-            stage = partial(CachedShortest, *common, given["inputs"])
+            stage = partial(CachedShortest, *common, inputs=given["inputs"])
         self._add(name, follow, stage, where)
 
 
