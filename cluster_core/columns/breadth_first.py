@@ -27,6 +27,7 @@ UNLIMITED: Final = 1 << 30
 _FIRST_HOPS: Final = 1_000
 """The first batch of a level in :func:`meet`, whose sides often meet early in their last one."""
 _SCALAR_LEVELS_MAX: Final = 64
+_FIRST_ARRIVALS: Final = 512
 _FRONTIER_BYTES: Final = 16
 _STATE, _PARENT, _EDGE, _DEPTH = range(4)
 
@@ -73,7 +74,7 @@ class BreadthFirstSearch:
         self._keep = keep
         self._allows = allows
         self._visited = DenseIds()
-        self._arrivals: Array = np.zeros((4, 0), np.int32)
+        self._arrivals: Array = np.empty((4, _FIRST_ARRIVALS), np.int32)
         """Sorted by state whenever a level is complete."""
         self._arrival_count = 0
         if paths or not revisits_roots:
@@ -279,14 +280,14 @@ async def meet(
     async def probe(part: Reached, other: BreadthFirstSearch) -> None:
         ids = other.find(partners.take(part.trees), part.vertices)
         await own.view.spend(10 + len(ids) // 20)
-        if (is_met := ids >= 0).any():
-            part, ids = part.where(is_met), ids[is_met]
+        if len(met := (ids >= 0).nonzero()[0]):
+            part, ids = Reached(*(column.take(met) for column in part)), ids.take(met)
             states = (ids, part.ids) if other is shared else (part.ids, ids)
             crossings.append(np.array([part.trees, part.depths + other.depths(ids), *states]))
             is_open[part.trees] = False
 
     await probe(own.roots, shared)
-    while is_open.any() and (levels := most - shared.depth - own.depth):
+    while np.count_nonzero(is_open) and (levels := most - shared.depth - own.depth):
         if not is_single:
             is_open[:] &= _has_frontier(shared).take(partners) & _has_frontier(own)
             own.prune(lambda part: is_open.take(part.trees))
@@ -301,10 +302,12 @@ async def meet(
             async for part in parts:
                 if is_symmetric or side is own:
                     await probe(part, other)
-                if own.paths == "one" and not is_open.any():
+                if own.paths == "one" and not np.count_nonzero(is_open):
                     break
         for part in () if is_symmetric or side is own else own.frontier:
             await probe(part, shared)
+    if is_single and own.paths == "one" and not is_open[0]:
+        return crossings[-1].take([crossings[-1][1].argmin()], axis=1)
     return await compute(sum(part.size for part in crossings), partial(_shortest, crossings, own))
 
 

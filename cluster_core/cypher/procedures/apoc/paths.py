@@ -328,7 +328,6 @@ TABLE: Final = (
             f"Lists the other nodes whose distance is {how} this many relationships.",
             "",
             1,
-            traverses=True,
         )
         for name, how in (("tohop", "at most"), ("athop", "exactly"))
     ),

@@ -119,8 +119,10 @@ class CachedShortest(_ShortestStage):
         sides = [(way.near, forward), (way.far, backward)][:: -1 if reverse else 1]
         while len(order):
             end = trees.searchsorted(trees[0] + self._group_size)
-            group, partners = rows.take(order[:end]), trees[:end] - trees[0]
-            firsts = group.take(partners.searchsorted(np.arange(partners[-1] + 1)))
+            group, firsts, partners = rows, rows, trees
+            if len(rows) > 1:
+                group, partners = rows.take(order[:end]), trees[:end] - trees[0]
+                firsts = group.take(partners.searchsorted(np.arange(partners[-1] + 1)))
             self.release()
             shared = self.breadth_first(firsts, *sides[0], self.paths)
             own = self.breadth_first(group, *sides[1], self.paths)
