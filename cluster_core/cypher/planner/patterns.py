@@ -803,8 +803,9 @@ class _CachedGraphPlanner(_GraphPlanner):
 
     def _add_shortest(self, name: str, follow: Follow, way: HopSpec, stage: partial[Any]) -> None:
         given, where = stage.keywords, ""
+        assert follow.link.shortest
         options = way, self._first_hops, self._order_tag(), follow.link.shortest
-        common: tuple[Any, ...] = *options, given["cycles"], given["is_list"], stage
+        common = *options, given["cycles"], given["is_list"], stage
         if not way.closes:
             on_far = [it for it in self.pending if it.needs & self.unbound == {way.far}]
             self._drop(on_far := [it for it in on_far if not it.may_fail])
