@@ -92,8 +92,8 @@ class _ColumnIds:
         """A vector of the domain, with at most one row."""
         self._objects: defaultdict[int, dict[Hashable, int]] = defaultdict(dict)
         self._object_count = 0
-        self._long: dict[int, tuple[Datum, int]] = {}
-        """The long values of the latest batch with their ids, by address. Rows often share one."""
+        self._shared: dict[int, tuple[Datum, int]] = {}
+        """The long values that rows of the latest batch shared, with their ids, by address."""
 
     async def assign(self, run: ExecutionContext, vector: Vector) -> tuple[Array, Array]:
         if type(vector) is Objects and len(vector) >= REPEATED_ROWS_MIN:
@@ -129,15 +129,15 @@ class _ColumnIds:
         shards, ids, firsts = self._objects, list[int](), list[int]()
         for begin in range(0, len(vector), BATCH):
             part = vector.take(np.arange(begin, min(begin + BATCH, len(vector))))
-            earlier, self._long = self._long, {}
+            long, self._shared = self._shared, {}
             for value in part.values():
                 run.work += 1
                 if run.work > PAUSE_AFTER:
                     await run.pause()
                 is_long = False
                 if type(value) in BULKY:
-                    if known := self._long.get(id(value)) or earlier.get(id(value)):
-                        self._long[id(value)] = known
+                    if known := long.get(id(value)):
+                        self._shared[id(value)] = known
                         ids.append(known[1])
                         continue
                     is_long = run.examine(value) >= LONG_KEY_BYTES and type(value) is not str
@@ -149,7 +149,7 @@ class _ColumnIds:
                     is_counted = self._counts_values or key is not value
                     self._keep(_OBJECT_KEY_BYTES + (run.held(value) if is_counted else 0))
                 if is_long:
-                    self._long[id(value)] = value, found
+                    long[id(value)] = value, found
         await run.spend(0)
         return np.array(ids, np.int64), np.array(firsts, np.int64)
 
