@@ -16,17 +16,19 @@ from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying
 from cluster_core.cypher.runtime.operators.expand import Ends
-from cluster_core.cypher.runtime.operators.hops import HopSpec, key_of, refuse_unless_null
+from cluster_core.cypher.runtime.operators.hops import (
+    HopSpec,
+    key_of,
+    node_numbers,
+)
 from cluster_core.cypher.runtime.pipeline import Batches, BatchStage
 from cluster_core.cypher.runtime.vectors import (
     Lists,
     Nodes,
     Numbers,
     Relationships,
-    Scalar,
     Vector,
 )
-from cluster_core.cypher.values import Node
 
 __all__ = [
     "CachedConnect",
@@ -35,21 +37,7 @@ __all__ = [
     "CachedExpand",
     "HopStage",
     "is_untraversed",
-    "node_numbers",
 ]
-
-
-def node_numbers(view: GraphView, vector: Vector) -> Array:
-    """Return the number of each node, and 0 for null. Raises a type error for other values."""
-    if type(vector) is Nodes:
-        return vector.codes
-    if type(vector) is Scalar and len(vector) > 1:
-        return node_numbers(view, Scalar(vector.value, 1)).repeat(len(vector))
-    values = vector.values()
-    is_node = [type(it) is Node or refuse_unless_null(it) for it in values]
-    numbers = np.zeros(len(values), np.int64)
-    numbers[is_node] = view.generation.numbers_of(it.id for it in values if it is not None)
-    return numbers
 
 
 def is_untraversed(

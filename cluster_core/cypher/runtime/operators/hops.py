@@ -8,10 +8,15 @@ from dataclasses import dataclass
 from itertools import islice, repeat
 from typing import Final, TypeAlias
 
+import numpy as np
+
+from cluster_core.columns.arrays import Array
+from cluster_core.columns.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.runtime.context import READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.vectors import Nodes, Scalar, Vector
 from cluster_core.cypher.values import Datum, Node, Relationship, kind_of
 from cluster_core.scan.plan import Direction
 
@@ -87,6 +92,19 @@ def key_of(relationship: Relationship) -> bytes:
 def with_nodes(rows: Rows, slot: int) -> Rows:
     """Return the rows with a node in ``slot``. Null is dropped; other values are errors."""
     return [row for row in rows if type(row[slot]) is Node or refuse_unless_null(row[slot])]
+
+
+def node_numbers(view: GraphView, vector: Vector) -> Array:
+    """Return the number of each node, and 0 for null. Raises a type error for other values."""
+    if type(vector) is Nodes:
+        return vector.codes
+    if type(vector) is Scalar and len(vector) > 1:
+        return node_numbers(view, Scalar(vector.value, 1)).repeat(len(vector))
+    values = vector.values()
+    is_node = [type(it) is Node or refuse_unless_null(it) for it in values]
+    numbers = np.zeros(len(values), np.int64)
+    numbers[is_node] = view.generation.numbers_of(it.id for it in values if it is not None)
+    return numbers
 
 
 def refuse_unless_null(value: Datum) -> bool:

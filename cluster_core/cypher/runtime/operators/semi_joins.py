@@ -14,13 +14,16 @@ from cluster_core.columns.arrays import Array
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
-from cluster_core.cypher.runtime.cached.expand import node_numbers
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator
 from cluster_core.cypher.runtime.grouping import Grouper
 from cluster_core.cypher.runtime.input_order import in_input_order
 from cluster_core.cypher.runtime.operators.deduplication import exact_keys
-from cluster_core.cypher.runtime.operators.hops import ID_BYTES_IN_SET, refuse_unless_null
+from cluster_core.cypher.runtime.operators.hops import (
+    ID_BYTES_IN_SET,
+    node_numbers,
+    refuse_unless_null,
+)
 from cluster_core.cypher.runtime.operators.scans import paired
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
