@@ -132,7 +132,10 @@ class _Search:
             self._listed[role] = {node.id for node in current or chain(*older)}
         level = list(dict.fromkeys(it.id for it in await elements_of(call, "nodes", start)))
         if level and self._left and self._last >= -1:
-            pages = self._on_store(level) if call.view is None else self._on_cache(call.view, level)
+            if call.view is not None and call.view.generation.numbers_of(level).all():
+                pages = self._on_cache(call.view, level)
+            else:  # a virtual node has no number
+                pages = self._on_store(level)
             async with aclosing(pages):
                 async for page in pages:
                     yield page

@@ -248,6 +248,13 @@ async def test_rows_that_arrive_one_by_one_come_to_share_a_tree(shapes, monkeypa
     assert 0 < len(searches) < 20
 
 
+async def test_a_virtual_start_does_not_become_null(shapes):
+    statement = """MATCH (a:Chain {i: 0})
+        CALL apoc.path.subgraphNodes([a, apoc.create.vNode([], {})], {maxLevel: 1}) YIELD node
+        RETURN count(node)"""
+    assert await value_of(shapes, statement) == 3
+
+
 async def test_a_selector_skips_the_nodes_that_are_too_far_from_its_end(shapes, monkeypatch):
     made, edge_of = [], repeat._edge_of
     monkeypatch.setattr(repeat, "_edge_of", lambda edge: made.append(edge) or edge_of(edge))
