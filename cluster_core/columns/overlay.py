@@ -31,7 +31,6 @@ from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.generation import Sized
 from cluster_core.columns.overlay_tables import Change, OverlayGeneration, OverlayTable
 from cluster_core.columns.properties import STRING, STRING_CHARACTERS_MAX, UNDECODED
-from cluster_core.columns.scan_order import in_scan_order, merged
 from cluster_core.columns.table import Table
 from cluster_core.columns.traversal import edge_numbers
 from cluster_core.columns.value_index import ValueIndex
@@ -112,20 +111,16 @@ class OverlayView(GraphView):
         _require_alive(table, numbers)
         return super().have_kinds(table, numbers, wanted)
 
-    async def own_last(self, table: Table, batches: Iterator[Array]) -> Iterator[Array]:
-        overlaid = _overlaid(table)
-        own = await in_scan_order(self.generation, table, overlaid.numbers, self.spend)
-
-        def reordered() -> Iterator[Array]:
-            is_found = np.zeros(len(own.items), np.bool_)
-            for numbers in batches:
-                chosen, places = overlaid.find_changes(numbers)
-                is_found[places] = True
-                yield np.delete(numbers, chosen)
-            for numbers in merged([own], self.sizes()):
-                yield numbers[is_found.take(overlaid.find_changes(numbers)[1])]
-
-        return reordered()
+    def own_last(self, table: Table, batches: Iterator[Array]) -> Iterator[Array]:
+        table = _overlaid(table)
+        is_found = np.zeros(len(table.changes), np.bool_)
+        for numbers in batches:
+            chosen, places = table.find_changes(numbers)
+            is_found[places] = True
+            yield np.delete(numbers, chosen)
+        own = table.numbers[is_found]
+        for begin in range(0, len(own), size := self.batch_rows):
+            yield own[begin : begin + size]
 
     # Properties.
 

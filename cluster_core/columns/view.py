@@ -162,8 +162,8 @@ class GraphView:
         """Yield the index and the object of each entity that the transaction has changed."""
         return iter(())
 
-    async def own_last(self, table: Table, batches: Iterator[Array]) -> Iterator[Array]:
-        """Move those entities to the end of an ordered scan, where the store has them."""
+    def own_last(self, table: Table, batches: Iterator[Array]) -> Iterator[Array]:
+        """Move those entities to the end of an ordered scan, by first change, as on the store."""
         return batches
 
     def limit_batches(self, rows: int) -> None:

@@ -271,12 +271,12 @@ class CachedScan(BatchStage):
                 return found
             numbers = np.concatenate([EMPTY, *found])
             ordered = await in_scan_order(view.generation, table, numbers, view.spend)
-            return await view.own_last(table, merged([ordered], view.sizes(self.first)))
+            return view.own_last(table, merged([ordered], view.sizes(self.first)))
         if search.of != "nodes":
             await view.hold_edges(search.labels or None)
         if self.is_ordered:
             found = await view.ordered_scan(table, search.labels, self.sizes, self.partitions)
-            return await view.own_last(table, found)
+            return view.own_last(table, found)
         return view.scan(table, search.labels, self.sizes, self.partitions)
 
     async def _from_index(

@@ -204,7 +204,7 @@ async def test_pages_from_the_overlay_and_from_the_store_fit_together(star):
     page = "MATCH (a:A) RETURN a.k SKIP $skip LIMIT 5"
     with rolled_back(star) as transaction:
         await transaction.run("MATCH (a:A) WHERE a.k % 6 = 0 SET a.n = 1 CREATE (:A {k: -a.k})")
-        for skip in (0, 5, 10):
+        for skip in range(14):
             found = await answer(transaction, page, {"skip": skip})
             with on_the_store():
                 assert found == await answer(transaction, page, {"skip": skip})
