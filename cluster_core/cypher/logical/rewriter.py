@@ -73,6 +73,8 @@ def _subqueries(operator: Operator) -> Iterator[tuple[Query, Demand]]:
     for nested in nested_in(expressions_of(operator)):
         yield nested.query, any_row if nested.kind == "EXISTS" else Demand()
     match operator:
+        case CallSubquery(query, is_inline=True):
+            yield query, Demand()  # its rows go on even if it has no columns
         case CallSubquery(query):
             yield query, demand_at_end(query)
         case Foreach():
