@@ -50,7 +50,7 @@ __all__ = ["push_predicates"]
 _LOOKUPS: Final = ("id", "elementid")
 """A lookup evaluates its key even if no node has the labels."""
 _STEPS_MAX: Final = 2_000
-"""The operators that the conjuncts of one branch may visit, which bounds the planning time."""
+"""The operators that the conjuncts of one branch may visit, and the terms that are copied."""
 
 
 def push_predicates(operators: list[Operator], context: Context) -> list[Operator]:
@@ -124,7 +124,11 @@ class _Pushdown:
     def _enter(self, condition: Expression, call: CallSubquery, reach: int) -> bool:
         """Push a condition on its columns into a subquery, unless that adds to its correlation."""
         query, others = call.query, slots_of(condition) - slots_bound(call)
-        if call.optional or nested_in([condition]) or (others and others - slots_read(call)):
+        copied = (len(query.branches) - 1) * len(list(condition.walk()))
+        self._steps += copied + sum(map(len, query.branches))
+        if self._steps > _STEPS_MAX or call.optional or nested_in([condition]):
+            return False
+        if others and others - slots_read(call):
             return False
         if query.distinct and len(query.branches) > 1 and _splits_groups(condition, self._info):
             return False
