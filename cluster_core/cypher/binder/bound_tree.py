@@ -168,6 +168,8 @@ class IdComparison(Expression):
 class Match(Clause):
     graph: Graph
     optional: bool = False
+    continues_match: bool = False
+    """In the text it directly follows another ``MATCH``, and neither is optional."""
 
 
 @dataclass(slots=True)

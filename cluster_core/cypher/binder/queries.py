@@ -132,7 +132,9 @@ class _Branch:
             case tree.Match():
                 graph = bind_graph(clause.patterns, clause.where, scope)
                 bind_hints(clause.hints, graph, scope)
-                return bound_tree.Match(graph, clause.optional)
+                last = self.clauses[-1] if self.clauses else None
+                continues = isinstance(last, bound_tree.Match) and not last.optional
+                return bound_tree.Match(graph, clause.optional, continues and not clause.optional)
             case tree.Unwind():
                 source = bind(clause.source, scope)
                 slot = scope.declare(clause.variable, item_kind(source, self.info))

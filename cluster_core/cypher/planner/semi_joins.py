@@ -56,7 +56,8 @@ def plan_from_subquery(
     builder.rows = sum(branch.rows for branch in branches)
     labels = tuple(Pattern(graph).facts[node].labels)
     pipelines = [branch.operators for branch in branches]
-    stage = partial(SemiJoinSeek, node, labels, pipelines, tag, statement.order_tag())
+    is_rechecked = join.proves is None
+    stage = partial(SemiJoinSeek, node, labels, pipelines, tag, statement.order_tag(), is_rechecked)
     builder.add("SemiJoinSeek", statement.formatter.name(node), stage, binds=[node])
     return _plan_inner(_rest(graph, join), builder, demand, plan_graph)
 

@@ -9,10 +9,18 @@ from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match
 from cluster_core.cypher.binder.expressions import slots_of
-from cluster_core.cypher.logical.analysis import DISTANCE_MAX, is_barrier, slots_bound, slots_read
+from cluster_core.cypher.logical.analysis import (
+    DISTANCE_MAX,
+    is_barrier,
+    slots_bound,
+    slots_read,
+    writes,
+)
 from cluster_core.cypher.logical.context import Context
-from cluster_core.cypher.logical.fallibility import is_trivial
+from cluster_core.cypher.logical.fallibility import can_raise, is_trivial
 from cluster_core.cypher.logical.operators import Filter, Operator, Prefilter, Projection
+from cluster_core.cypher.parser.expressions import Binary, Call, Quantifier
+from cluster_core.cypher.values import Kind
 
 __all__ = ["fuse_matches"]
 
@@ -28,11 +36,14 @@ def fuse_matches(operators: list[Operator], context: Context) -> list[Operator]:
     for operator in operators:
         if not isinstance(operator, Match) or operator.optional:
             between.append(operator)
+            if writes(operator):
+                context = context._replace(follows_write=True)
         elif (
             latest is not None
             and len(between) < DISTANCE_MAX
             and _fit(latest.graph, operator.graph)
             and all(_may_follow(other, latest.graph, operator, context) for other in between)
+            and (operator.continues_match or not _may_fail_early(latest.graph, operator, context))
         ):
             latest.graph = _union(latest.graph, operator.graph)
             continue
@@ -51,6 +62,33 @@ def _may_follow(operator: Operator, first: Graph, second: Match, context: Contex
         and all(is_trivial(value, context.info) for _, value in operator.values)
         and slots_bound(operator).isdisjoint(slots_read(second))
     )
+
+
+def _may_fail_early(first: Graph, second: Match, context: Context) -> bool:
+    """Return True if ``second`` may raise for a row that ``first`` would have dropped.
+
+    A pattern defers the errors of its filters until a match is complete. It does not defer those
+    of its input, of a lookup by id, or of a step of a path.
+    """
+    graph, info = second.graph, context.info
+    inputs = slots_read(second).difference(first.declares, first.nodes)
+    if context.follows_write and any(info.kinds[slot] & Kind.ELEMENT for slot in inputs):
+        return True
+    if any(info.kinds[node] is not Kind.NODE for node in inputs.intersection(graph.nodes)):
+        return True
+    steps = graph.link_conditions
+    for condition in graph.conditions:
+        match condition:
+            case Quantifier() if any(link.length for link in graph.links):
+                steps.append(condition)
+            case Binary(_, Call("id" | "elementid"), key) | Binary(
+                _, key, Call("id" | "elementid")
+            ):
+                if can_raise(key, info) and slots_of(key).isdisjoint(
+                    first.declares | graph.declares
+                ):
+                    return True
+    return any(can_raise(step, info, as_condition=True) for step in steps)
 
 
 def _fit(first: Graph, second: Graph) -> bool:

@@ -37,6 +37,7 @@ from cluster_core.cypher.runtime.expressions.list_builder import ListBuilder
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.runtime.vectors import Numbers, Objects, Scalar, Vector, truths
 from cluster_core.cypher.values import Datum, Element, NotLoaded
+from cluster_core.errors import TooLarge
 
 KERNEL_ROWS_MIN: Final = 64
 """For fewer rows of Python objects, a closure is faster than array kernels."""
@@ -115,6 +116,14 @@ class Tolerant(BatchEvaluator):
         return self.condition.is_vectorized
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
+        passing = run.passing_bytes
+        try:
+            return await self._verdicts(run, batch)
+        except TooLarge:
+            run.passing_bytes = passing
+            return Objects([True] * len(batch))
+
+    async def _verdicts(self, run: ExecutionContext, batch: Batch) -> Vector:
         try:
             return Numbers(truths(await self.condition.vector(run, batch))[0])
         except CypherError:

@@ -82,6 +82,8 @@ class SemiJoinSeek(BatchStage):
     tag: int
     order_tag: int | None
     """A free slot, if the order of the input rows is kept."""
+    is_rechecked: bool
+    """A later operator tests the condition, so further nodes do no harm."""
 
     def accept(self, batch: Batch) -> Batches:
         return in_input_order(self.run, batch, self.order_tag, self._distinct)
@@ -100,7 +102,7 @@ class SemiJoinSeek(BatchStage):
 
     async def _candidates(self, rows: Batch) -> AsyncGenerator[Batch, None]:
         """After an error every node is one. The condition then raises it, if it concerns a row."""
-        with suppress(CypherError):
+        with suppress(*((CypherError, TooLarge) if self.is_rechecked else ())):
             for pattern in self.patterns:
                 async with aclosing(flow_batches(pattern, self.run, rows.copy())) as outputs:
                     async for output in outputs:

@@ -73,6 +73,13 @@ async def test_a_late_condition_reads_only_its_rows(node, statement):
     assert await most_rows(node, statement) <= 4
 
 
+async def test_a_long_condition_is_not_copied_into_many_branches(node):
+    union = " UNION ALL ".join(["MATCH (a:M) RETURN a"] * 25)
+    condition = " OR ".join(f"a.k > {bound}" for bound in range(25))
+    steps = await plan_of(node, f"EXPLAIN CALL () {{ {union} }} WITH a WHERE {condition} RETURN a")
+    assert [step.name for step in steps].count("Filter") == 1
+
+
 async def test_values_are_computed_only_for_the_rows_within_a_limit(node):
     statement = "MATCH (a:N) RETURN [(a)-->(b) | b.id] ORDER BY -a.id LIMIT 2"
     assert await rows_of(node, statement) == [[[0]], [[RING - 1]]]
@@ -89,6 +96,16 @@ async def test_values_are_computed_only_for_the_rows_within_a_limit(node):
         ("UNWIND [1, 2] AS i MATCH (a:Absent) WITH * WHERE elementId(a) = [i][0].id", 0),
         ("MATCH p = shortestPath((:M {k: 1})-[*]->(:M {k: 3})) WITH p WHERE length(p) > 1", 0),
         ("CREATE (a:Gone) DELETE a WITH a UNWIND [] AS i WITH a WHERE a.k = 1", 0),
+        ("MATCH (a:M) UNWIND [] AS i WITH a WHERE size(range(0, a.k * 1000000000)) > 1", 0),
+        ("MATCH (a:N {k: 9}) WITH a MATCH (b) WHERE elementId(b) = toString(1 / 0)", 0),
+        ("MATCH (a:N {k: 9}) WITH a MATCH (:N {id: 1})-[*1..2 {w: 1 / 0}]->(a)", 0),
+        (
+            "MATCH (a:N {k: 9}) WITH a MATCH (:N {id: 0})-[s*]->(a)"
+            " WHERE all(r IN s WHERE 1 / r.w = 1)",
+            0,
+        ),
+        ("WITH [1][0] AS n MATCH (a:N {k: 9}) WITH * MATCH (n)-->(a)", 0),
+        ("CREATE (g:Gone) DELETE g WITH g MATCH (a:N {k: 9}) WITH * MATCH (:N {id: g.id})", 0),
     ],
 )
 async def test_a_condition_has_no_effect_on_rows_that_never_reach_it(node, clauses, count):

@@ -181,6 +181,19 @@ async def test_a_key_from_the_row_keeps_the_order_and_duplicates_of_the_rows(nod
     assert (await rows_with_and_without(node, statement))[0] < 40
 
 
+async def test_branches_that_no_aggregate_reads_keep_all_input_rows(node):
+    branch = "OPTIONAL MATCH (a)-[:IN]->(x#) OPTIONAL MATCH (x#)-->(y#) OPTIONAL MATCH (y#)-->()"
+    statement = f"""MATCH (a:Person) WHERE (a)-[:IN]->() {branch.replace("#", "1")}
+        {branch.replace("#", "2")} RETURN count(DISTINCT a), max(a.id)"""
+    assert await rows_of(node, statement) == [[PEOPLE, PEOPLE - 1]]
+
+
+async def test_a_subquery_exceeds_no_limit_for_a_row_that_its_pattern_lacks(node):
+    statement = f"""MATCH (a:Person) WHERE a.age = 0 AND EXISTS {{
+        {KNOWS} AND size(range(0, a.age * 1000000000)) = 1 }} RETURN min(a.id)"""
+    assert await value_of(node, statement, **GIVEN) == 0
+
+
 async def test_a_subquery_fails_only_for_a_row_that_its_pattern_has(node):
     failing = f"EXISTS {{ {KNOWS} AND 1 / a.id >= 0 }} RETURN sum(a.id)"
     await rows_with_and_without(node, f"MATCH (a:Person) WHERE a.age > 0 AND {failing}")
