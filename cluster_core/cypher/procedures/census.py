@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mappi
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from itertools import repeat
-from typing import Final, TypeVar
+from typing import Final, TypeVar, cast
 
 import numpy as np
 
@@ -23,7 +23,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.store import Of, Search
-from cluster_core.cypher.values import KINDS, Datum, Element, Node
+from cluster_core.cypher.values import KINDS, Datum, Element, Node, Relationship
 
 __all__ = [
     "PAGE",
@@ -136,12 +136,12 @@ class Census:
             if (tally := await self.cached(read)) is not None:
                 return tally
         call, tally, seen = self.call, Tally(self.call), set[bytes]()
-        page: Sequence[Datum]
         for labels in searches:
             async with aclosing(sampled(call, Search(of, labels), limit)) as pages:
                 async for page in pages:
                     if with_ends:
-                        await call.load(end for edge in page for end in (edge.source, edge.target))
+                        edges = cast("Sequence[Relationship]", page)
+                        await call.load(end for edge in edges for end in (edge.source, edge.target))
                     for element in (element for element in page if element.id not in seen):
                         group = _group_of(element, with_ends)
                         if len(searches) > 1 and len(group[0]) > 1:
