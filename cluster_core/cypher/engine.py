@@ -90,7 +90,7 @@ async def prepare(text: str, limits: LimitConfig, database: str = DATABASE) -> P
 
     ``database`` is that of the session. With the text, it determines the graph that plans are for.
     """
-    program = _programs.find((database, text), limits)
+    program: Program | None = _programs.find((database, text), limits)
     if program is None:
         _require_short(text, limits)
         is_secret, literals = password_offset(text) is not None, None
