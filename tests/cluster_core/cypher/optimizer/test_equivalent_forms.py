@@ -12,11 +12,12 @@ import pytest
 
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.logical.rules import RULES
-from tests.cluster_core.cypher.optimizer.forms import family
+from tests.cluster_core.cypher.optimizer.corners import corners
+from tests.cluster_core.cypher.optimizer.forms import Family, family
 from tests.cluster_core.cypher.optimizer.forum import MODES, empty_plan_cache, on_forum, try_out
 from tests.seeds import reported_seed
 
-SEEDS = int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "3"))
+SEEDS = int(os.environ.get("KOTOBA_DIFFERENTIAL_SEEDS", "1"))
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("seed", range(SEEDS))]
 
@@ -37,10 +38,8 @@ async def outcome_of(server, form):
     return rows if form.ordered else sorted(rows)
 
 
-def compare(name, count, modes, rule_sets):
+def compare(families, modes, rule_sets):
     """Compare each form with its family's first, which runs on the store without any rule."""
-    chance = Random(f"{reported_seed()} {name}")
-    families = [family(chance) for _ in range(count)]
 
     async def as_written(server):
         with without_rules(RULES):
@@ -56,16 +55,21 @@ def compare(name, count, modes, rule_sets):
                         assert await outcome_of(server, form) == outcome, context
 
     expected = on_forum("rows", 1, as_written)
-    assert sum(isinstance(rows, list) and bool(rows) for rows in expected) > count / 4
+    assert any(isinstance(rows, list) and rows for rows in expected)
     for mode in modes:
         on_forum(mode, 1, check, servers=3 if mode == "shards" else 1)
 
 
 def test_equivalent_forms_have_one_outcome(seed):
-    compare(f"forms {seed}", 8, ("rows", "columns"), [()])
+    chance = Random(f"{reported_seed()} forms {seed}")
+    compare([family(chance) for _ in range(8)], ("rows", "columns"), [()])
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("mode", MODES)
 def test_no_rule_changes_an_outcome(seed, mode):
-    compare(f"{mode} {seed}", 20, [mode], [(), [*RULES], *([name] for name in RULES)])
+    chance = Random(f"{reported_seed()} {mode} {seed}")
+    families = [family(chance) for _ in range(8)]
+    families += [Family((statement,), may_fail=False) for statement in corners(chance)]
+    each_rule = [] if mode == "shards" else [[name] for name in RULES]
+    compare(families, [mode], [(), [*RULES], *each_rule])

@@ -1,0 +1,61 @@
+"""Tests that a statement which starts at a key reads no more rows in a graph ten times as large."""
+
+import asyncio
+import re
+from random import Random
+
+import pytest
+
+from tests.cluster_core.cypher.optimizer.forms import DISGUISES, KEYED_STARTS, Chain
+from tests.cluster_core.cypher.optimizer.forum import on_forum, try_out
+from tests.cluster_core.cypher.town import steps_of
+from tests.oracle.cases import Statement
+
+pytestmark = [pytest.mark.slow, pytest.mark.full]
+
+COMMUNITIES = 4
+
+_KEY_INSIDE_CALL = r"RETURN v1 } WITH \* WHERE v1\.id"
+_COUNT_ABOVE_PARAMETER = r"[})] > \$"
+SCANS = {
+    "rows": f"{_KEY_INSIDE_CALL}|{_COUNT_ABOVE_PARAMETER}|(?i:shortest)",
+    "columns": f"{_KEY_INSIDE_CALL}|{_COUNT_ABOVE_PARAMETER}",
+}
+"""The forms that the planner cannot start at their key. Only the cache has a search to a set."""
+
+
+def keyed_families(chance):
+    """Yield every spelling of each first step, as it is and in each disguise."""
+    for start in KEYED_STARTS:
+        for disguise in (Statement, *DISGUISES):
+            yield [disguise(f"{text} RETURN count(v0.rank) AS c0") for text in start(Chain(chance))]
+
+
+async def rows_read(server, form):
+    """Count the entries read, or the rows of the busiest operator if they are more."""
+    result = await try_out(server, form._replace(text=f"PROFILE {form.text}"))
+    return max(result.scanned, *(step.rows or 0 for step in steps_of(result.plan)))
+
+
+def measure(mode, communities, forms):
+    async def work(server):
+        for form in forms if mode == "columns" else ():  # value indexes are built on demand
+            await rows_read(server, form)
+        await asyncio.sleep(5)
+        return [await rows_read(server, form) for form in forms]
+
+    return on_forum(mode, communities, work)
+
+
+@pytest.mark.parametrize("mode", SCANS)
+def test_rows_read_from_a_key_do_not_grow_with_the_graph(mode):
+    forms = [form for forms in keyed_families(Random(0)) for form in forms]
+    forms = [form for form in forms if not re.search(SCANS[mode], form.text)]
+    small, large = (measure(mode, size, forms) for size in (COMMUNITIES, 10 * COMMUNITIES))
+    assert sum(small) > len(forms)
+    grown = [
+        f"{before} to {after}: {form.text}"
+        for form, before, after in zip(forms, small, large, strict=True)
+        if after > 2 * before + 10
+    ]
+    assert not grown, "\n".join(grown)
