@@ -81,12 +81,11 @@ def _may_fail_early(first: Graph, second: Match, context: Context) -> bool:
         match condition:
             case Quantifier() if any(link.length for link in graph.links):
                 steps.append(condition)
-            case Binary(_, Call("id" | "elementid"), key) | Binary(
-                _, key, Call("id" | "elementid")
+            case Binary(_, Call("id" | "elementid" as name), key) | Binary(
+                _, key, Call("id" | "elementid" as name)
             ):
-                if can_raise(key, info) and slots_of(key).isdisjoint(
-                    first.declares | graph.declares
-                ):
+                may_raise = name == "id" or can_raise(key, info)  # id() may refuse numbers
+                if may_raise and slots_of(key).isdisjoint(first.declares | graph.declares):
                     return True
     return any(can_raise(step, info, as_condition=True) for step in steps)
 

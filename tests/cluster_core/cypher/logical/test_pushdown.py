@@ -104,6 +104,7 @@ async def test_values_are_computed_only_for_the_rows_within_a_limit(node):
             " WHERE all(r IN s WHERE 1 / r.w = 1)",
             0,
         ),
+        ("MATCH (a:N {k: 9}) WITH a MATCH (b) WHERE id(b) IN [1]", 0),
         ("WITH [1][0] AS n MATCH (a:N {k: 9}) WITH * MATCH (n)-->(a)", 0),
         ("CREATE (g:Gone) DELETE g WITH g MATCH (a:N {k: 9}) WITH * MATCH (:N {id: g.id})", 0),
     ],
