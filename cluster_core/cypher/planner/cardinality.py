@@ -216,12 +216,16 @@ class Estimates:
             if self.selectivity("nodes", labels, compared) * self.count("nodes", labels) >= 2:
                 continue
             if self.is_cached and self._graph_stats.cached is not None:
-                given = (value.name, None) if isinstance(value, Parameter) else (None, value.value)
-                lists, average = (
-                    (link.types, _sources(link, is_left)),
-                    self._degree(link, is_left, labels),
+                probe = KeyDegree(
+                    labels,
+                    compared.property,
+                    parameter=value.name if isinstance(value, Parameter) else None,
+                    constant=value.value if isinstance(value, Constant) else None,
+                    types=link.types,
+                    sources=_sources(link, is_left),
+                    expected=self._degree(link, is_left, labels),
                 )
-                return self._factor(KeyDegree(labels, compared.property, *given, *lists, average))
+                return self._factor(probe)
             is_unknown = link.types and self._counted_ends(link, is_left, labels) is None
             if is_unknown and self.count("nodes", far.labels) <= 1:
                 # Starting at an empty label risks nothing, so assume the worst of this end.

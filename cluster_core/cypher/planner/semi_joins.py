@@ -16,6 +16,7 @@ from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statem
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.rows import Project
 from cluster_core.cypher.runtime.operators.semi_joins import HashSemiJoin, SemiJoinSeek
+from cluster_core.cypher.runtime.pipeline import Pipeline
 
 __all__ = ["hashed_if_cheaper", "plan_from_subquery"]
 
@@ -55,7 +56,7 @@ def plan_from_subquery(
         _plan_inner(_binding(pattern, node, graph), branch, _nodes_in(node), plan_graph)
     builder.rows = sum(branch.rows for branch in branches)
     labels = tuple(Pattern(graph).facts[node].labels)
-    pipelines = [branch.operators for branch in branches]
+    pipelines: list[Pipeline] = [branch.operators for branch in branches]
     is_rechecked = join.proves is None
     stage = partial(SemiJoinSeek, node, labels, pipelines, tag, statement.order_tag(), is_rechecked)
     builder.add("SemiJoinSeek", statement.formatter.name(node), stage, binds=[node])

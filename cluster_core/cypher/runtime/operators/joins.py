@@ -7,7 +7,7 @@ for remains a candidate, and the filter raises the error if the rest of the patt
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
@@ -236,7 +236,8 @@ class HashJoin(CompositeAccess):
             yield self._table
             return
         self.release()
-        run, parts, count, is_whole = self.run, [], 0, self.is_stable
+        parts: list[tuple[Vector, Array, Array, Array]] = []
+        run, count, is_whole = self.run, 0, self.is_stable
         room = run.limits.cypher_memory_bytes_max - run.kept_bytes - run.passing_bytes
         async with aclosing(self._scanned()) as scanned:
             async for rows, owners, hashes, failed in scanned:
@@ -272,7 +273,7 @@ class UnionSeek(CompositeAccess):
     raises its error.
     """
 
-    branches: list[tuple[Open, list[Evaluator]]]
+    branches: Sequence[tuple[Open, list[Evaluator]]]
     """The conditions are empty if no two branches can find the same element."""
 
     async def candidates(self, batch: Batch) -> Outputs:
