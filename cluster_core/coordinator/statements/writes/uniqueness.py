@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
+from operator import is_
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
@@ -52,8 +53,12 @@ class UniquenessCheck:
         """Raise AlreadyExists if one of ``elements`` is a duplicate under a ready index."""
         nodes = [one for one in elements if isinstance(one, Node)]
         written = {label for node in nodes for label in node.labels or ()}
-        labels = [one.label for one in catalog.ready_on(written) if one.unique]
-        if not labels:
+        labels, names = [], set[str]()
+        for index in catalog.ready_on(written):
+            if index.unique:
+                labels.append(index.label)
+                names.update(index.unique)
+        if not labels or (not self._claims and _keep_their_keys(nodes, names)):
             return  # without taking a snapshot
         definitions = {one.id: one for one in await self._snapshot_reader.indexes_on(labels)}
         indexes = unique_indexes(definitions.values())
@@ -82,9 +87,12 @@ class UniquenessCheck:
                     return key, self._digest_of(holder)
         owners = await self._snapshot_reader.peek_owners(unclaimed) if unclaimed else []
         for key, owner in zip(unclaimed, owners, strict=True):
-            # An owner that this transaction has changed keeps the key only if it claims it.
-            if owner is not None and id_of(owner) not in self._changes.touched:
-                return key, owner
+            if owner is not None:
+                changed = self._changes.touched.get(id_of(owner))
+                if not isinstance(changed, Node) or (
+                    changed is not self._claims[key] and key in _keys_of(changed, indexes)
+                ):
+                    return key, owner
         return None
 
 
@@ -98,6 +106,19 @@ def name_duplicate(error: AlreadyExists, changed: Iterable[Element]) -> None:
     match [*islice(nodes, 2)]:
         case [Node(properties=dict(values), deleted=False)] if values.keys() >= {*names}:
             error.extra["key"] = describe_key(names, values)
+
+
+def _keep_their_keys(nodes: Sequence[Node], names: set[str]) -> bool:
+    """Return True if a few stored nodes still have their labels and these properties."""
+    if len(nodes) > _NODES_PER_TURN:
+        return False
+    for node in nodes:
+        record, properties = node.record, node.properties or {}
+        if record is None or node.labels != record.labels:
+            return False
+        if not all(map(is_, map(properties.get, names), map(record.properties.get, names))):
+            return False
+    return True
 
 
 def _keys_of(node: Node, indexes: UniqueIndexes) -> set[UniqueKey]:
