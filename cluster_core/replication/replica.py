@@ -676,7 +676,8 @@ class Replica:
                     self._applied_waiters.add(state.index, future)
         for context in ready.reads_lost:
             self._fail_readers(self._reading.pop(context, []))
-        self._update_evaluation()
+        if (self.raft.role is Role.LEADER) == (self.evaluation is None):
+            self._update_evaluation()
         if ready.role_changed:
             self._role_waiters.tell(None)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from functools import partial
+from operator import attrgetter
 
 from cluster_core.catalog.api_keys import ApiKeys, initial_keys
 from cluster_core.catalog.cluster_version import ClusterVersion
@@ -244,7 +245,7 @@ class Subsystems(ABC):
             self.host,
             self.rpc,
             self.tables,
-            lambda: self.member_directory.members.cluster_version,
+            partial(attrgetter("members.cluster_version"), self.member_directory),
             Partitions(0, self.initial_cluster.partition_count),
         )
         self.replica_tables = ReplicaTables(self.host, first_number, self.router.learn_led)

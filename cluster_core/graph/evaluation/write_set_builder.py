@@ -55,7 +55,7 @@ _Open = tuple[WriteSet, GroupId, bytes]
 
 def index_ids(label: str, indexes: Indexes, *unique: UniqueIndexes) -> list[int]:
     """Return the ids of the indexes that a write to an entity with ``label`` must maintain."""
-    ids = [index for _, index in indexes.get(label, ())]
+    ids = [index for _, index in indexes[label]] if label in indexes else []
     return ids + [index for some in unique for index, _ in some.get(label, ())]
 
 

@@ -237,7 +237,10 @@ class Relay:
                     self._on_packet(peer, _decode(frame)[3])
                 except UNREADABLE as error:
                     log.error("a relay frame of %s cannot be read: %s", peer, error)
-        self._deliver_direct(peer, frames[start:] if start else frames)
+        if start or self._tunnels:
+            self._deliver_direct(peer, frames[start:])
+        elif frames:
+            self._endpoint.on_frames(peer, frames)
 
     def _deliver_direct(self, peer: NodeId, frames: list[bytes]) -> None:
         tunnel = self._tunnels.get(peer)
