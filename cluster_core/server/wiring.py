@@ -455,6 +455,7 @@ class Subsystems(ABC):
             self.credentials,
             self.compatibility,
             self.clock,
+            self.wall,
             self.config,
         )
         self.new_databases = NewDatabases(meta, self.database_catalog, planner, self.targets)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
@@ -14,10 +15,11 @@ from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.indexes import path_of, require_room_for
 from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versions import DATABASES, require_version
-from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest
+from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, Unavailable
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
@@ -29,6 +31,7 @@ from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Mani
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets, canonical
 from cluster_core.jobs.ingest.job import IngestJob, OtherDatabases, encode_job
+from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.evaluation import Draft, Evaluation
 
 __all__ = ["RestorePlanner", "RestoreRequest", "begun", "is_repeated"]
@@ -38,6 +41,9 @@ JOB_BYTES_MAX: Final = 1 << 20
 
 INDEX_BYTES_MAX: Final = 256
 """The job may be larger by this much for each index, which typically takes 60 bytes."""
+
+_CLOCK_WAIT_S: Final = 2.0
+_CLOCK_POLL_S: Final = 0.05
 
 
 class RestoreRequest(NamedTuple):
@@ -60,6 +66,7 @@ class RestorePlanner:
         credentials: CredentialTable,
         compatibility: Compatibility,
         clock: HybridClock,
+        wall: VerifiedWallClock,
         config: ClusterConfig,
     ) -> None:
         self._cluster_id = cluster_id
@@ -68,6 +75,7 @@ class RestorePlanner:
         self._credentials = credentials
         self._compatibility = compatibility
         self._clock = clock
+        self._wall = wall
         self._config = config
 
     async def of_cluster(
@@ -147,12 +155,21 @@ class RestorePlanner:
         chain = await repository.chain(request.cluster, request.as_of, database=database)
         if any(backup.parts or backup.stored_in for backup in chain.backups):
             require_version(self._cluster_version(), DATABASES, "a backup of several databases")
+        await self._until_time_is_known()
         if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
             raise InvalidRequest(
                 f"the backup is from {rfc3339(chain.as_of)}, which is in the future: correct the "
                 "clocks of this cluster"
             )
         return chain
+
+    async def _until_time_is_known(self) -> None:
+        """A new cluster may be ready before its servers have compared their clocks."""
+        deadline = within(_CLOCK_WAIT_S)
+        while not self._wall.is_trusted:
+            if within(0) > deadline:
+                raise Unavailable("this server has not yet compared its clock with the others'")
+            await asyncio.sleep(_CLOCK_POLL_S)
 
     def _job(
         self,

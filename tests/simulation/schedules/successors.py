@@ -84,8 +84,6 @@ async def _lose_all(
         one.replace_disk()
     world.config = replace(world.config, partition_count=partition_count)
     await settle(world)
-    walls = [server.founded.wall for server in world.nodes]
-    await world.until(lambda: all(wall.is_trusted for wall in walls), 5, "the time is known")
     return archive.vertices, answers, graph
 
 
