@@ -19,7 +19,7 @@ from cluster_core.cypher.logical.analysis import (
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import can_raise, is_trivial
 from cluster_core.cypher.logical.operators import Filter, Operator, Prefilter, Projection
-from cluster_core.cypher.parser.expressions import Binary, Call, Quantifier
+from cluster_core.cypher.parser.expressions import Binary, Call, Property, Quantifier
 from cluster_core.cypher.values import Kind
 
 __all__ = ["fuse_matches"]
@@ -61,6 +61,21 @@ def _may_follow(operator: Operator, first: Graph, second: Match, context: Contex
         and operator.is_map
         and all(is_trivial(value, context.info) for _, value in operator.values)
         and slots_bound(operator).isdisjoint(slots_read(second))
+        and (
+            _may_narrow(second.graph, first)
+            or not any(isinstance(value, Property | Call) for _, value in operator.values)
+        )
+    )
+
+
+def _may_narrow(second: Graph, first: Graph) -> bool:
+    """Return True if ``second`` has a key from which to reach ``first``.
+
+    Only that is worth repeating a lookup for each of its matches: the value may be an embedding.
+    """
+    tests = (test.condition if isinstance(test, Prefilter) else test for test in second.conditions)
+    return not first.declares.isdisjoint(slots_read(Match(second))) and any(
+        isinstance(test, Binary) and test.operator in ("=", "IN") for test in tests
     )
 
 
