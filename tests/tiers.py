@@ -47,6 +47,12 @@ FULL_TESTS: Final = (
     "tests/simulation/scenarios/test_backups.py::test_a_backup_survives_server_crashes",
     "tests/simulation/scenarios/test_broken_links.py::test_a_connected_majority",
     "tests/simulation/scenarios/test_cluster_simulation.py::test_a_cluster_without_faults",
+    "tests/simulation/scenarios/test_cluster_simulation.py::test_the_same_seed_gives",
+    "tests/simulation/scenarios/test_edge_batches.py::test_stored_edges_match",
+    "tests/simulation/scenarios/test_failover.py::test_each_group_holds_one_election_despite",
+    "tests/simulation/scenarios/test_failover.py::test_slow_servers_cause_no_election",
+    "tests/simulation/scenarios/test_feed.py::test_a_reader_misses_nothing_when_no_server",
+    "tests/simulation/scenarios/test_feed.py::test_every_change_is_seen_once",
     "tests/documentation/test_documents_claims.py",
     "tests/test_tiers.py::test_only_a_waived_prerequisite",
 )
