@@ -56,3 +56,4 @@ def _by_graph(cases: Sequence[Case], server: str) -> Iterator[Case]:
         if done % 500 == 0:
             say(f"{server}: {done:,} of {len(cases):,} cases")
         yield case
+    say(f"{server}: all {len(cases):,} cases")
