@@ -50,7 +50,7 @@ from cluster_core.coordinator.derived.version_source import (
 )
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
-from cluster_core.errors import HistoryCollected, KotobaError
+from cluster_core.errors import HistoryCollected, KotobaError, NoLeader
 from cluster_core.query.cached_scans import CachedGather
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import QueryHost, ReadPoint
@@ -556,7 +556,7 @@ class ColumnCache:
         return 0.0 if is_wanted else self._router.host.pacer.rest_s(began)
 
     async def _build(self, point: ReadPoint) -> None:
-        loop, current = asyncio.get_running_loop(), None
+        loop, current, retry_s = asyncio.get_running_loop(), None, RETRY_S
         try:
             await self._sweep()
             applied = self.backlog.applied()
@@ -579,9 +579,12 @@ class ColumnCache:
             self._budget.report_shortage(of_disk=True)
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
+            modes = {replica.mode.name for replica in self._router.replicas.values()}
+            if isinstance(error, NoLeader) and "following" in modes:
+                retry_s = 0.0  # a standby's servers learn of each new window moments apart
         finally:
             self._failed_s = 0 if current else self._failed_s + loop.time() - self._builds.began
-            pause_s = 0 if current else min(RETRY_S + FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
+            pause_s = 0 if current else min(retry_s + FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
             self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0
             self._budget.trim()
             try:
