@@ -96,7 +96,7 @@ class ReplicationHost(FlushLoop):
         outbox: dict[NodeId, list[Message]] = {}
         try:
             for message in messages:
-                replica = self.replicas.get(message.group) or self.find(message.group)
+                replica = self.find(message.group)
                 if replica is None or replica.members.get(message.source) != peer:
                     continue
                 if replica.sleeps:
