@@ -240,7 +240,7 @@ class SnapshotStore:
         return bool(self.changes.touched) and self._gains(cost - TRACKED_COST_MIN)
 
     def wants_cached_prefix(self, saving: float) -> bool:
-        return self._gains(saving - PREFIX_SAVING_MIN)
+        return saving >= PREFIX_SAVING_MIN and self._gains(saving - PREFIX_SAVING_MIN)
 
     def _gains(self, saving: float) -> bool:
         """The relationships of a deleted hub are not listed, so no overlay could hide them."""
