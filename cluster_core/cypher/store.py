@@ -448,7 +448,7 @@ class Schema(Protocol):
 
 
 class Services(Protocol):
-    """What lies outside the graph, as far as the client may see it: files, users, the cluster."""
+    """Services outside the graph, within the client's privileges: files, users, the cluster."""
 
     def steady_s(self) -> float:
         """Return monotonic seconds, for ``PROFILE``."""

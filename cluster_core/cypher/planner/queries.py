@@ -76,7 +76,7 @@ class Plan:
     spared_cost: float = 0.0
     """The further cost if a ``LIMIT`` is never reached."""
     savings: dict[int, float] = field(default_factory=dict)
-    """What the cache would save each reading phase after a write (``phases.py``)."""
+    """The cache's estimated saving in each reading phase after a write (``phases.py``)."""
     variants: PlanVariants[Plan] | None = None
 
     @property

@@ -47,7 +47,7 @@ def _cached(monkeypatch):
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=SEEDS)
 async def sample(request):
-    """A chain with shortcuts, twins and loops. Some of it changes after the cache is built."""
+    """A chain with shortcuts, parallel edges and loops, partly changed after the cache build."""
     random = Random(seed := request.param)
     pairs = [*pairwise(range(NODES)), (9, 10), (14, 14)]
     pairs += [random.choices(range(NODES), k=2) for _ in range((6, 2, 9)[seed % 3])]
