@@ -7,7 +7,8 @@
 2. ``optimizer.py`` chooses access paths and a join order by cost, using the cardinality estimation
    in ``cardinality.py``.
 3. ``patterns.py`` emits the operators, with predicate pushdown: comparisons go into scans, and
-   each filter runs as soon as its variables are bound.
+   each filter runs as soon as its variables are bound. ``cached_patterns.py`` substitutes the
+   operators of the column cache, and ``graphs.py`` chooses between the two.
 
 ``projections.py`` plans aggregation, sorting and limits, ``subplans.py`` batches subqueries, and
 ``expressions.py`` compiles expressions to evaluators.

@@ -23,28 +23,10 @@ from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, o
 from cluster_core.cypher.planner.joins import plan_hash_join, plan_union
 from cluster_core.cypher.planner.optimizer import Follow, Move, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
-from cluster_core.cypher.planner.repetitions import plan_step, split_body
-from cluster_core.cypher.planner.selectors import plan_selection
-from cluster_core.cypher.planner.semi_joins import plan_from_subquery
-from cluster_core.cypher.runtime.cached.expand import (
-    CachedConnect,
-    CachedDegree,
-    CachedEnds,
-    CachedExpand,
-)
-from cluster_core.cypher.runtime.cached.fragments import AnchorScan
-from cluster_core.cypher.runtime.cached.scans import (
-    CachedCount,
-    CachedScan,
-    CachedSeek,
-    OrderedCachedScan,
-)
-from cluster_core.cypher.runtime.cached.shortest_path import CachedShortest, CachedShortestFrom
-from cluster_core.cypher.runtime.cached.var_length import CachedReach, CachedTrails
+from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.operators import expand, paging, scans
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE, HopSpec
-from cluster_core.cypher.runtime.operators.joins import Key
 from cluster_core.cypher.runtime.operators.rows import Filter, PatternFilter
 from cluster_core.cypher.runtime.paths.reach import Reach, RepeatReach
 from cluster_core.cypher.runtime.paths.repeat import Repeat
@@ -53,7 +35,7 @@ from cluster_core.cypher.runtime.paths.var_length import Trails
 from cluster_core.cypher.store import Index
 from cluster_core.scan.plan import OrderBy
 
-__all__ = ["Supply", "plan_graph"]
+__all__ = ["GraphPlanner", "Supply"]
 
 _ACCESS_NAMES: Final = {"scan": "Scan", "seek": "Join", "hash": "HashJoin", "union": "UnionSeek"}
 _PUSHED_MAX: Final = 16
@@ -67,9 +49,6 @@ _PRUNED_STEPS_MIN: Final = 3
 _SORTED_ROWS_MAX: Final = 50_000
 _LEADER_COST_FACTOR: Final = 3
 """A page starts at its leader if that costs at most so many times more, or if it has more rows."""
-_STORE_ROWS_MIN: Final = 64
-_STORE_ROWS_SHARE: Final = 200
-"""A lookup in the store takes as long as scanning this many cached rows with a closure."""
 
 
 class Supply(NamedTuple):
@@ -87,20 +66,18 @@ class Supply(NamedTuple):
     """The rows are in the order of a page already."""
 
 
-def plan_graph(
-    graph: Graph, builder: PlanBuilder, demand: Demand, *, merging: bool = False
-) -> Supply:
-    if graph.selector is not None:
-        plan_selection(graph, graph.selector, builder, plan_graph)
-        return Supply()
-    if graph.semi_joins and (supply := plan_from_subquery(graph, builder, demand, plan_graph)):
-        return supply
-    planner = _CachedGraphPlanner if builder.statement.is_cached else _GraphPlanner
-    return planner(graph, builder, demand).plan(merging)
+class GraphPlanner:
+    """Plans one pattern with the access operators of the store."""
 
-
-class _GraphPlanner:
-    def __init__(self, graph: Graph, builder: PlanBuilder, demand: Demand) -> None:
+    def __init__(
+        self,
+        graph: Graph,
+        builder: PlanBuilder,
+        demand: Demand,
+        plan_body: PlanGraph,
+    ) -> None:
+        self.plan_body = plan_body
+        """Plans the body of a quantified path pattern."""
         self.builder = builder
         self.demand = demand
         self.formatter = builder.statement.formatter
@@ -579,7 +556,7 @@ class _GraphPlanner:
             self.pending.append(Condition(expression, slots_of(expression) & graph.declares))
         groups = (it for it in graph.paths if it.group and it.links == [link.slot])
         self.paths += [it for it in groups if it not in self.paths and self._is_wanted(it.slot)]
-        step = plan_step(body, follow.backwards, self.builder, plan_graph)
+        step = plan_step(body, follow.backwards, self.builder, self.plan_body)
         way = self._hop_spec(follow)
         if not (_has_simple_walks(body) and self._needs_only_ends(link, way, len(body.links))):
             self._add("Repeat", follow, partial(Repeat, way, step))
@@ -587,7 +564,7 @@ class _GraphPlanner:
         prefix, way = self._split(way, len(body.links))
         if prefix is not None:
             self._add_prefix("Repeat", follow, prefix, partial(Repeat, prefix, step))
-            step = plan_step(body, follow.backwards, self.builder, plan_graph)
+            step = plan_step(body, follow.backwards, self.builder, self.plan_body)
         options = self._reach_options(link, way, prefix)
         self._add("RepeatReach", follow, partial(RepeatReach, way, *options, step))
 
@@ -683,139 +660,6 @@ class _GraphPlanner:
 
     def _add_shortest(self, name: str, follow: Follow, way: HopSpec, stage: partial[Any]) -> None:
         self._add(name, follow, stage)
-
-
-class _CachedGraphPlanner(_GraphPlanner):
-    """Emits the access operators of the column cache instead of those of the store."""
-
-    @property
-    def _first_batch(self) -> int | None:
-        is_early = self.demand.first is not None and self.demand.order is None
-        return self._first if is_early else None
-
-    @property
-    def _first_hops(self) -> int | None:
-        return None if self._first_batch is None else BATCH
-
-    def _order_tag(self) -> int | None:
-        return self.builder.statement.order_tag()
-
-    def _store_rows_max(self, find: Find) -> int:
-        if find.by_index is None:
-            return 0
-        count = self.builder.statement.estimates.count(find.of, find.labels)
-        return max(int(count) // _STORE_ROWS_SHARE, _STORE_ROWS_MIN)
-
-    def _count(self, find: Find) -> bool:
-        if find.compared:
-            return False
-        self.supply = Supply(True, times := self.builder.statement.slot())
-        stage = partial(CachedCount, find.of, find.labels, times)
-        self.builder.add("CountInStore", self._details(find), stage)
-        return True
-
-    def _index_of(self, find: Find) -> Index | None:
-        declared = self.builder.statement.estimates.declared(find.labels)
-        ranged = (it.property for it in find.compared if it.operator in ("lt", "le", "gt", "ge"))
-        return find.by_index or next((declared[it] for it in ranged if it in declared), None)
-
-    def _seek(self, find: Find) -> partial[Any]:
-        first, index, builder = find.compared[0], find.by_index, self.builder
-        assert first.value is not None
-        if index is None and find.keys:
-            fallback = plan_hash_join(find, builder, self._scan)
-        elif find.link is None and (first.operator == "eq" or (index and index.unique)):
-            fallback = super()._search(find)
-        else:
-            fallback = self._scan(find)
-        key = Key(evaluator_of(first.value, builder), first.operator == "in")
-        options = fallback, self._store_rows_max(find), builder.statement.has_order
-        return partial(CachedSeek, find.slot, find.of, find.labels, first.property, key, *options)
-
-    def _search(self, find: Find) -> partial[Any]:
-        return self._seek(find) if find.how == "seek" else self._scan(find)
-
-    def _scan(self, find: Find) -> partial[Any]:
-        row_by_row = find._replace(by_index=self._index_of(find)).searches_by_row
-        indexed = tuple(self.builder.statement.estimates.declared(find.labels))
-        store_rows_max = self._store_rows_max(find)
-        spec = self._scan_spec(find)
-        options = self._first_batch, row_by_row, indexed, store_rows_max, self._order_tag()
-        exact = None if row_by_row else self._exact_flag(find)
-        is_keyed = find.by_index is not None and find.by_index.unique
-        if self.unbound == self.pattern.graph.declares and not is_keyed:
-            self.builder.statement.scan_starts.append(find.slot)
-        scan = AnchorScan if find.slot == self.anchor else CachedScan
-        return partial(
-            scan, find.slot, spec, *options, exact=exact, is_ordered=find.slot == self.leader
-        )
-
-    def _has_order(self, find: Find, name: str) -> bool:
-        is_keyed = any(it.operator in ("eq", "in") for it in find.compared)
-        is_declared = name in self.builder.statement.estimates.declared(find.labels)
-        return super()._has_order(find, name) or (is_declared and not is_keyed)
-
-    def _ordered_scan(self, find: Find, order: OrderBy, flag: int) -> partial[Any]:
-        if super()._has_order(find, order.property):  # the store's index also orders strings
-            return super()._ordered_scan(find, order, flag)
-        spec = self._scan_spec(find)
-        return partial(
-            OrderedCachedScan, find.slot, spec, self._first, False, (), 0, None, order, flag
-        )
-
-    def _found_ends(self, find: Find, follow: Follow) -> None:
-        if find.identified is not None:
-            self._ends(follow)
-            return
-        way = replace(self._hop_spec(follow), slot=follow.link.slot)
-        self._add("Ends", follow, partial(CachedEnds, way))
-
-    def _hop(self, follow: Follow, way: HopSpec, *, last: bool) -> None:
-        statement = self.builder.statement
-        if way.closes:
-            self._add("ExpandInto", follow, partial(CachedConnect, way))
-        elif last and self._may_count(way) and self._is_only_counted(follow.link, way):
-            conditions, self.pending = sorted(self.pending, key=lambda it: it.may_fail), []
-            expressions = [it.expression for it in conditions]
-            condition = conjunction(expressions, self.builder) if conditions else None
-            where = self.formatter.all_of(expressions, " AND ")
-            stage = partial(CachedDegree, way, self._times(), condition)
-            self._add("CountRelationships", follow, stage, f" WHERE {where}" if where else "")
-        else:
-            in_order = statement.has_order
-            self._add("Expand", follow, partial(CachedExpand, way, self._first_hops, in_order))
-
-    def _is_only_counted(self, link: Link, way: HopSpec) -> bool:
-        """Return True if only predicates on themselves read the relationship and its far end."""
-        own = {way.far, link.slot}
-        if self.paths or any(map(self._is_demanded, own)) or own & self.needed_by_links:
-            return False
-        return all(slots_of(it.expression) <= own and it.is_simple for it in self.pending)
-
-    def _trail_search(self, way: HopSpec) -> partial[Any]:
-        return partial(CachedTrails, way, self._first_hops, self._order_tag())
-
-    def _reach(
-        self, follow: Follow, way: HopSpec, excludes_start: bool, length: int | None, *, last: bool
-    ) -> None:
-        options = self._first_hops, self._order_tag(), excludes_start, length
-        self._add("Reach", follow, partial(CachedReach, way, *options))
-
-    def _add_shortest(self, name: str, follow: Follow, way: HopSpec, stage: partial[Any]) -> None:
-        given, where = stage.keywords, ""
-        assert follow.link.shortest
-        options = way, self._first_hops, self._order_tag(), follow.link.shortest
-        common = *options, given["cycles"], given["is_list"], stage
-        if not way.closes:
-            on_far = [it for it in self.pending if it.needs & self.unbound == {way.far}]
-            self._drop(on_far := [it for it in on_far if not it.may_fail])
-            expressions = [it.expression for it in on_far]
-            condition = conjunction(expressions, self.builder) if on_far else None
-            where = f" WHERE {self.formatter.all_of(expressions, ' AND ')}" if on_far else ""
-            name, stage = f"{name}From", partial(CachedShortestFrom, *common, condition=condition)
-        elif not given["test"]:
-            stage = partial(CachedShortest, *common, inputs=given["inputs"])
-        self._add(name, follow, stage, where)
 
 
 def _overlap(one: Link, other: Link) -> bool:

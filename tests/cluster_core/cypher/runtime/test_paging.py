@@ -99,9 +99,9 @@ def test_pages_agree_whichever_server_cache_and_plan_reads_them(mode, statements
                 with pytest.MonkeyPatch.context() as patch:
                     patch.setattr(store, "CACHED_COST_MIN", cost_min)
                     patch.setattr(engine, "_programs", engine._ProgramCache())
-                    patch.setattr(patterns._GraphPlanner, "_first", 2)
+                    patch.setattr(patterns.GraphPlanner, "_first", 2)
                     if not is_led:
-                        patch.setattr(patterns._GraphPlanner, "_scans_leader", lambda *_: False)
+                        patch.setattr(patterns.GraphPlanner, "_scans_leader", lambda *_: False)
                     for skip in range(0, len(expected), size):
                         page = await rows(text, f"SKIP $skip LIMIT {size}", skip=skip)
                         assert page == expected[skip : skip + size], (text, cost_min, is_led)
