@@ -7,11 +7,19 @@ a scan in the store's order, so both read the same elements.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from itertools import repeat
-from typing import Final, TypeVar, cast
+from typing import Final, NamedTuple, TypeVar, cast
 
 import numpy as np
 
@@ -123,8 +131,23 @@ class Census:
 
     async def connections(self) -> Counter[Group] | None:
         """Count all relationships by their types and ends. Return None without the cache."""
-        read = partial(self._cached_tally, "edges", [()], -1, with_ends=True, with_types=False)
-        return None if (tally := await self.cached(read)) is None else tally.totals
+        return await self.cached(self._cached_connections)
+
+    async def _cached_connections(self, view: GraphView) -> Counter[Group]:
+        """The base is counted once, so only the tail costs time, unless labels have changed."""
+        edges, nodes = _searched(view, "edges"), _searched(view, "nodes")
+        await view.hold_edges(None)
+        if view is not view.snapshot or nodes.relabelled:
+            counts = await _connections(view, view.scan(edges, (), repeat(VECTOR_ROWS), None))
+        else:
+            base = await view.generation.derived("connections", partial(_BaseCounts.of, view))
+            changed = edges.versioned()
+            counts = base.counts - await _connections(
+                view, _batches(changed[changed < edges.base_end]), in_base=True
+            )
+            counts += await _connections(view, _batches(changed[view.exist(edges, changed)]))
+        self.call.keep(ELEMENT_BYTES * len(counts))
+        return counts
 
     async def tally(
         self, of: Of, names: Iterable[str] | None, limit: int = -1, *, with_ends: bool = False
@@ -158,7 +181,6 @@ class Census:
         view: GraphView,
         *,
         with_ends: bool,
-        with_types: bool = True,
     ) -> Tally:
         table, tally, generation = _searched(view, of), Tally(self.call), view.generation
         ends = (generation.source, generation.target) if with_ends else ()
@@ -174,14 +196,50 @@ class Census:
                     is_seen[numbers := batch[~is_seen.take(batch)]] = True
                 entities = zip(tables, [numbers, *(end.take(numbers) for end in ends)], strict=True)
                 columns = [owner.kinds_at(some, view.timestamp) for owner, some in entities]
-                codes, signatures = np.zeros(len(numbers), np.int64), [tuple[str, ...]()]
-                if with_types:
-                    rows = table.rows_at(numbers, view.timestamp)
-                    codes, signatures = await key_lists(view, table, rows, _signature)
+                rows = table.rows_at(numbers, view.timestamp)
+                codes, signatures = await key_lists(view, table, rows, _signature)
                 for count, code, *kinds in _counted([codes, *columns]):
                     group = (owner.kinds.names[kinds[at]] for at, owner in enumerate(tables))
                     await tally.add(tuple(group), signatures[code], count)
         return tally
+
+
+class _BaseCounts(NamedTuple):
+    """The connections in the base of a generation, which keeps them as a derived structure."""
+
+    counts: Counter[Group]
+
+    @classmethod
+    async def of(cls, view: GraphView) -> _BaseCounts:
+        end = view.edges.base_end
+        spans = (np.arange(at, min(at + VECTOR_ROWS, end)) for at in range(1, end, VECTOR_ROWS))
+        return cls(await _connections(view, spans, in_base=True))
+
+    @property
+    def size_bytes(self) -> int:
+        return ELEMENT_BYTES * len(self.counts)
+
+
+async def _connections(
+    view: GraphView, batches: Iterable[Array], *, in_base: bool = False
+) -> Counter[Group]:
+    """Count relationships by their types and ends, at the snapshot or as the base has them."""
+    tables, counts = (view.edges, view.vertices, view.vertices), Counter[Group]()
+    for edges in batches:
+        ends = view.generation.source.take(edges), view.generation.target.take(edges)
+        columns = [
+            table.kind.take(numbers) if in_base else table.kinds_at(numbers, view.timestamp)
+            for table, numbers in zip(tables, (edges, *ends), strict=True)
+        ]
+        for count, *kinds in _counted(columns):
+            counts[tuple(table.kinds.names[kinds[at]] for at, table in enumerate(tables))] += count
+            await view.spend(3)
+        await view.spend(100 + len(edges) // _ROWS_PER_WORK)
+    return counts
+
+
+def _batches(numbers: Array) -> Iterator[Array]:
+    return (numbers[at : at + VECTOR_ROWS] for at in range(0, len(numbers), VECTOR_ROWS))
 
 
 async def sampled(

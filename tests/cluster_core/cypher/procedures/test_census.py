@@ -8,6 +8,7 @@ from cluster_core.columns.data_file import NoRoom
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.cypher.procedures import census
 from cluster_core.errors import Conflict
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
@@ -57,6 +58,25 @@ async def test_the_cache_alone_gives_the_answers_of_the_store_at_each_snapshot(n
         monkeypatch.setattr(SnapshotStore, method, None)
     for timestamp in reversed(expected):
         assert await answers(node, as_of=timestamp) == expected[timestamp]
+
+
+async def test_connections_are_counted_again_only_for_changed_relationships(node, monkeypatch):
+    async def stats():
+        return await rows_of(node, "CALL apoc.meta.stats() YIELD relTypes RETURN relTypes")
+
+    def counted(columns, count=census._counted):
+        sizes.append(len(columns[0]))
+        return count(columns)
+
+    await stats()
+    await rows_of(node, "MATCH (a {i: 1})-[r:R]->(b) WHERE a <> b DELETE r CREATE (b)-[:T]->(:D)")
+    await rows_of(node, "MATCH ({i: 2})-[s:S]->() SET s.seen = true")
+    sizes = []
+    monkeypatch.setattr(census, "_counted", counted)
+    cached = await stats()
+    assert sum(sizes) == 4
+    monkeypatch.setattr(SnapshotStore, "wants_columns", lambda *_: False)
+    assert cached == await stats()
 
 
 @pytest.mark.parametrize("method", ["hold_edges", "ordered_scan"])
