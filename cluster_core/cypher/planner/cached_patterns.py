@@ -22,6 +22,7 @@ from cluster_core.cypher.runtime.cached.expand import (
 from cluster_core.cypher.runtime.cached.fragments import AnchorScan
 from cluster_core.cypher.runtime.cached.scans import (
     CachedCount,
+    CachedOrder,
     CachedScan,
     CachedSeek,
     OrderedCachedScan,
@@ -112,12 +113,16 @@ class CachedGraphPlanner(GraphPlanner):
         return super()._has_order(find, name) or (is_declared and not is_keyed)
 
     def _ordered_scan(self, find: Find, order: OrderBy, flag: int) -> partial[Any]:
-        if super()._has_order(find, order.property):  # the store's index also orders strings
+        if any(
+            it.property == order.property and it.operator in ("eq", "in") for it in find.compared
+        ):
             return super()._ordered_scan(find, order, flag)
-        spec = self._scan_spec(find)
-        return partial(
-            OrderedCachedScan, find.slot, spec, self._first, False, (), 0, None, order, flag
-        )
+        options = self._first, False, (), 0, None, order, flag
+        cached = partial(OrderedCachedScan, find.slot, self._scan_spec(find), *options)
+        if not super()._has_order(find, order.property):
+            return cached
+        stored = super()._ordered_scan(find, order, flag)
+        return partial(CachedOrder, find.labels, order.property, cached, stored)
 
     def _found_ends(self, find: Find, follow: Follow) -> None:
         if find.identified is not None:

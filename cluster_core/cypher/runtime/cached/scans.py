@@ -37,13 +37,15 @@ from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element
 from cluster_core.scan.plan import AllOf, Comparison, OrderBy
 
-__all__ = ["CachedCount", "CachedScan", "CachedSeek", "OrderedCachedScan"]
+__all__ = ["CachedCount", "CachedOrder", "CachedScan", "CachedSeek", "OrderedCachedScan"]
 
 _NUMBERS: Final = frozenset((int, float))
 _KEYED: Final = frozenset((int, float, str, NoneType))
 _BOUNDS: Final = {"ge": 0, "gt": 0, "le": 1, "lt": 1}
 _RANGE_SHARE: Final = 8
 """A range of more than one in so many rows is scanned instead, which reads memory in order."""
+_ROWS_PER_PARTITION: Final = 250
+"""So many rows are decoded in the time that an ordered scan of the store takes per partition."""
 _EXACT_FLOAT_MAX: Final = 2**53
 """From here on, several integers have the same key."""
 
@@ -364,6 +366,40 @@ class OrderedCachedScan(CachedScan):
                 if is_ordered and begin + size >= len(found):
                     output.set(self.presorted, Scalar(True, len(output)))
                 yield output
+
+
+@dataclass
+class CachedOrder(CompositeAccess):
+    """An ordered scan by the value index or by the store's index, whichever costs less.
+
+    The store searches every partition. A value index must be built first, and sorts only numbers.
+    """
+
+    labels: tuple[str, ...]
+    name: str
+    cached: Open
+    stored: Open
+
+    async def candidates(self, batch: Batch) -> AsyncGenerator[Batch, None]:
+        access = self.cached if await self._prefers_cache() else self.stored
+        async with aclosing(self.through(access, batch)) as outputs:
+            async for output in outputs:
+                yield output
+
+    async def _prefers_cache(self) -> bool:
+        view, labels = self.run.graph, self.labels
+        table, rows_max = (
+            view.vertices,
+            _ROWS_PER_PARTITION * view.generation.shard.partitions.count,
+        )
+        if view.count(table, labels) <= rows_max:
+            return True
+        if not (view.can_index(table, labels) and view.probe_index(table, labels, self.name)):
+            return False
+        if (index := await view.usable_index(table, labels, self.name)) is None:
+            return False
+        unsorted = index.base.others, index.tail.others, index.tail.numbers.items
+        return sum(map(len, unsorted)) <= rows_max
 
 
 @dataclass
