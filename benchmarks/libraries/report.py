@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from operator import ne
+from statistics import median
 from typing import Final
 
 from benchmarks.libraries.run import Results
@@ -15,14 +16,16 @@ _SLOW_RATIO: Final = 3
 
 
 def report(ours: Results, neo4j: Results) -> Iterator[str]:
-    yield "| Statement | First run, ms | Median, ms | Neo4j's | Ratio |"
-    yield "| --- | ---: | ---: | ---: | ---: |"
+    yield "| Statement | First run, ms | Warm-up, ms | Median, ms | Neo4j's | Ratio |"
+    yield "| --- | ---: | ---: | ---: | ---: | ---: |"
     slow, unmatched = [], []
     for statement, series in ours.items():
         if series.error:
-            yield f"| {statement.name} | failed | | | |"
+            yield f"| {statement.name} | failed | | | | |"
             continue
-        row = f"| {statement.name} | {series.times_ms[0]:,.0f} | {series.median_ms:,.1f} |"
+        first, *warm_up = series.cold_ms or series.times_ms
+        row = f"| {statement.name} | {first:,.0f} | {median(warm_up):,.0f} |"
+        row += f" {series.median_ms:,.1f} |"
         if (peer := neo4j.get(statement)) is None or peer.error:
             yield f"{row} {'failed' if peer else ''} | |"
             if series.median_ms > _SLOW_MS:

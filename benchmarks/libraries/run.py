@@ -1,14 +1,15 @@
 """Loads and measures one database at a time, so that neither takes CPU from the other.
 
 A run is one explicit transaction through Neo4j's driver, with parameters of its own. Writes come
-last, and commit. Neo4j's JVM is warmed up with transactions that are rolled back.
+last, and commit. Both databases are warmed up with transactions that are rolled back: Neo4j
+compiles its code, and Kotoba decodes columns and builds value indexes. Kotoba's warm-up is timed.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import closing, suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -34,6 +35,7 @@ _READ_S: Final = 2.0
 _TIMEOUT_S: Final = 20
 _WARM_UP_ROUNDS_MAX: Final = 6
 _INDEXING_S: Final = 1_800
+_POLL_S: Final = 2.0
 
 
 @dataclass(slots=True)
@@ -43,6 +45,8 @@ class Series:
     times_ms: list[float] = field(default_factory=list)
     answers: list[object] = field(default_factory=list)
     error: str | None = None
+    cold_ms: list[float] = field(default_factory=list)
+    """The runs of the warm-up, if they were timed."""
 
     @property
     def median_ms(self) -> float:
@@ -56,11 +60,16 @@ Results = dict[Statement, Series]
 def measure_kotoba(
     statements: Sequence[Statement], scale: float, folder: Path, servers: int
 ) -> Results:
-    say("loading Kotoba")
     with closing(KotobaOverBolt(folder, servers, None)) as database:
-        database.import_tables(generate(scale))
+        with _phase("loading Kotoba"):
+            database.import_tables(generate(scale))
         _create_indexes(database.bolt)
-        return {statement: _measure(database.bolt, statement, scale) for statement in statements}
+        with _phase("the warm-up"):
+            cold = [_measure(database.bolt, entry, scale, commit=False) for entry in statements]
+        results = _measure_all(database.bolt, statements, scale)
+    for series, warm_up in zip(results.values(), cold, strict=True):
+        series.cold_ms, series.error = warm_up.times_ms, series.error or warm_up.error
+    return results
 
 
 def measure_neo4j(statements: Sequence[Statement], scale: float, folder: Path) -> Results:
@@ -76,31 +85,47 @@ def measure_neo4j(statements: Sequence[Statement], scale: float, folder: Path) -
                 while time.monotonic() < end:
                     _run(database.bolt, statement, next(turns), scale, commit=False)
 
-    say("loading Neo4j")
     with closing(Neo4j(folder)) as database:
-        database.load(generate(scale))
+        with _phase("loading Neo4j"):
+            database.load(generate(scale))
         _create_indexes(database.bolt)
-        warm_jvm(database, rehearse, _WARM_UP_ROUNDS_MAX)
-        return {statement: _measure(database.bolt, statement, scale) for statement in statements}
+        with _phase("the warm-up"):
+            warm_jvm(database, rehearse, _WARM_UP_ROUNDS_MAX)
+        return _measure_all(database.bolt, statements, scale)
 
 
+@contextmanager
+def _phase(name: str) -> Iterator[None]:
+    say(name)
+    began = time.monotonic()
+    yield
+    say(f"{name} took {time.monotonic() - began:.0f} s")
+
+
+@_phase("building indexes")
 def _create_indexes(bolt: Bolt) -> None:
-    say("building indexes")
     for text in INDEXES:
         bolt.execute(text, {})
     deadline = time.monotonic() + _INDEXING_S
-    while pending := bolt.execute("SHOW INDEXES YIELD name, state WHERE state <> 'ONLINE'", {}):
+    building = "SHOW INDEXES YIELD name, state, populationPercent WHERE state <> 'ONLINE'"
+    while pending := bolt.execute(building, {}):
         if time.monotonic() > deadline:
             raise TimeoutError(f"these indexes were not built: {pending}")
-        time.sleep(0.5)
+        say(", ".join(f"{name} {percent:.0f} %" for name, _, percent in pending))
+        time.sleep(_POLL_S)
 
 
-def _measure(bolt: Bolt, statement: Statement, scale: float) -> Series:
+@_phase("measuring")
+def _measure_all(bolt: Bolt, statements: Sequence[Statement], scale: float) -> Results:
+    return {statement: _measure(bolt, statement, scale) for statement in statements}
+
+
+def _measure(bolt: Bolt, statement: Statement, scale: float, *, commit: bool = True) -> Series:
     say(statement.name)
     series = Series()
     try:
-        for turn in range(_RUNS):
-            took_ms, answer = _run(bolt, statement, turn, scale, commit=True)
+        for turn in range(_RUNS) if commit else range(_RUNS, 2 * _RUNS):
+            took_ms, answer = _run(bolt, statement, turn, scale, commit=commit)
             series.times_ms.append(took_ms)
             series.answers.append(answer)
             if not statement.writes and sum(series.times_ms[1:]) > 1_000 * _READ_S:

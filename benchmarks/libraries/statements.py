@@ -12,6 +12,7 @@ __all__ = ["STATEMENTS", "Statement"]
 _PATTERNS: Final = {
     "chain": [(n, n + 1) for n in range(20)],
     "star": [(0, n + 1) for n in range(20)],
+    "cycle": [(n, (n + 1) % 20) for n in range(20)],
     "mesh": [(n, (n + step) % 10) for n in range(10) for step in (1, 3)],
 }
 
