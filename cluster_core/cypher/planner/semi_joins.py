@@ -9,9 +9,10 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match, Nested, SemiJoin
 from cluster_core.cypher.parser.expressions import HasLabels, Slot
+from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
 from cluster_core.cypher.planner.conditions import Pattern
-from cluster_core.cypher.planner.optimizer import best_order
+from cluster_core.cypher.planner.optimizer import Move, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.rows import Project
@@ -51,10 +52,11 @@ def plan_from_subquery(
         return None
     (node,), tag = join.reads & graph.declares, statement.slot()
     branches = [builder.branch() for _ in join.patterns]
+    builder.rows = 0.0
     for pattern, branch in zip(join.patterns, branches, strict=True):
         branch.tag = tag
         _plan_inner(_binding(pattern, node, graph), branch, _nodes_in(node), plan_graph)
-    builder.rows = sum(branch.rows for branch in branches)
+        builder.rows += branch.rows if pattern.nodes else 0
     labels = tuple(Pattern(graph).facts[node].labels)
     pipelines: list[Pipeline] = [branch.operators for branch in branches]
     is_rechecked = join.proves is None
@@ -99,12 +101,15 @@ def _cheapest(
         binding = next((move for move in moves if node in move.binds), None)
         if others or node is None or binding is None or node not in graph.nodes:
             continue
+        patterns = [pattern for pattern in join.patterns if pattern.nodes]
+        if len(patterns) < len(join.patterns) and not _scans_label(binding):
+            continue  # some parameters would make it read more nodes than the written order
         probes = min(binding.rows / DEFAULT_SELECTIVITY, binding.found)
         if probes <= _GAIN_MIN * rows or not _may_price(statement):
             continue
-        probing = sum(_in_order(pattern, probes, statement).cost for pattern in join.patterns)
+        probing = sum(_in_order(pattern, probes, statement).cost for pattern in patterns)
         cost += probing
-        sides = [_cheapest(_binding(side, node, graph), rows, statement) for side in join.patterns]
+        sides = [_cheapest(_binding(side, node, graph), rows, statement) for side in patterns]
         if _GAIN_MIN * (found := sum(side.rows for side in sides)) <= probes:
             rest = _in_order(_rest(graph, join), found, statement)
             total = rest.cost + sum(side.cost for side in sides)
@@ -114,6 +119,11 @@ def _cheapest(
     best = min(choices, key=lambda choice: choice.cost)
     share = 1.0 if wanted is None else min(wanted * rows / max(best.rows, 1), 1.0)
     return best if _GAIN_MIN * best.cost < share * cost else _Choice(cost, best.rows)
+
+
+def _scans_label(move: Move) -> bool:
+    find = move.what
+    return isinstance(find, Find) and find.how == "scan" and not (find.link or find.compared)
 
 
 def _in_order(graph: Graph, rows: float, statement: Statement) -> _Choice:

@@ -18,8 +18,15 @@ from cluster_core.cypher.logical.analysis import expressions_of, is_barrier, nes
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import can_raise
 from cluster_core.cypher.logical.operators import Filter, Match, Operator, Projection
-from cluster_core.cypher.logical.rules.existence_tests import count_comparison
-from cluster_core.cypher.parser.expressions import Connective, Expression, Quantifier
+from cluster_core.cypher.logical.rules.existence_tests import count_comparison, counted_subquery
+from cluster_core.cypher.parser.expressions import (
+    Binary,
+    Connective,
+    Constant,
+    Expression,
+    Parameter,
+    Quantifier,
+)
 
 __all__ = ["decorrelate"]
 
@@ -70,6 +77,10 @@ def _required(condition: Expression) -> list[Graph]:
             return next(filter(None, map(_required, operands)), [])
         case Connective("OR", operands) if all(each := list(map(_required, operands))):
             return [pattern for patterns in each for pattern in patterns]
+        case Binary(">" | ">=" | "=" as name, count, Parameter() as bound) if (
+            counted := counted_subquery(count)
+        ) and (patterns := _first_patterns(counted)):
+            return [*patterns, Graph(conditions=[Binary(name, Constant(0), bound)])]
     if (comparison := count_comparison(condition)) is None:
         return []
     subquery, _, holds = comparison

@@ -17,7 +17,7 @@ from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.operators import Filter, Match, Operator, Projection
 from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expression, Unary
 
-__all__ = ["count_comparison", "simplify_existence_tests"]
+__all__ = ["count_comparison", "counted_subquery", "simplify_existence_tests"]
 
 _TESTS: Final = {"=": eq, "<>": ne, "<": lt, "<=": le, ">": gt, ">=": ge}
 
@@ -40,9 +40,9 @@ def count_comparison(expression: Expression) -> tuple[Nested, int, Callable[[int
     """If it compares a subquery's number of rows with an integer, return both and the test."""
     match expression:
         case Binary(name, count, Constant(bound)) if name in _TESTS and type(bound) is int:
-            subquery, test = _counted(count), lambda rows: _TESTS[name](rows, bound)
+            subquery, test = counted_subquery(count), lambda rows: _TESTS[name](rows, bound)
         case Binary(name, Constant(bound), count) if name in _TESTS and type(bound) is int:
-            subquery, test = _counted(count), lambda rows: _TESTS[name](bound, rows)
+            subquery, test = counted_subquery(count), lambda rows: _TESTS[name](bound, rows)
         case Call("isempty", [Nested("COLLECT") as listed]):
             return listed, 0, lambda rows: not rows
         case _:
@@ -50,7 +50,8 @@ def count_comparison(expression: Expression) -> tuple[Nested, int, Callable[[int
     return None if subquery is None else (subquery, bound, test)
 
 
-def _counted(count: Expression) -> Nested | None:
+def counted_subquery(count: Expression) -> Nested | None:
+    """If the expression is the number of rows of a subquery, return that."""
     match count:
         case (Nested("COUNT") as subquery) | Call("size", [Nested("COLLECT") as subquery]):
             return subquery
