@@ -22,7 +22,7 @@ from cluster_core.cypher.logical.operators import Filter, Operator, Prefilter, P
 from cluster_core.cypher.parser.expressions import Binary, Call, Property, Quantifier
 from cluster_core.cypher.values import Kind
 
-__all__ = ["fuse_matches"]
+__all__ = ["fuse_matches", "has_key"]
 
 _NODES_MAX: Final = 6
 _CONDITIONS_MAX: Final = 30
@@ -73,10 +73,13 @@ def _may_narrow(second: Graph, first: Graph) -> bool:
 
     Only that is worth repeating a lookup for each of its matches: the value may be an embedding.
     """
-    tests = (test.condition if isinstance(test, Prefilter) else test for test in second.conditions)
-    return not first.declares.isdisjoint(slots_read(Match(second))) and any(
-        isinstance(test, Binary) and test.operator in ("=", "IN") for test in tests
-    )
+    return not first.declares.isdisjoint(slots_read(Match(second))) and has_key(second)
+
+
+def has_key(graph: Graph) -> bool:
+    """Return True if a pattern has a condition by which an element may be looked up."""
+    tests = (test.condition if isinstance(test, Prefilter) else test for test in graph.conditions)
+    return any(isinstance(test, Binary) and test.operator in ("=", "IN") for test in tests)
 
 
 def _may_fail_early(first: Graph, second: Match, context: Context) -> bool:

@@ -38,7 +38,7 @@ async def node(request):
 
 
 async def most_rows(node, statement, operator=""):
-    steps = await plan_of(node, f"PROFILE {statement}", id=7)
+    steps = await plan_of(node, f"PROFILE {statement}", id=7, one=1)
     return max(step.rows for step in steps if step.name.startswith(operator))
 
 
@@ -57,6 +57,8 @@ async def most_rows(node, statement, operator=""):
         " WITH a WHERE a.id = $id RETURN a.id",
         "MATCH (a:N) CALL (a) { MATCH (a)--(b) RETURN count(b) > 1 AS ok }"
         " WITH * WHERE a.id = $id AND ok = true RETURN a.id",
+        "MATCH (a:N) CALL (a) { MATCH (a)--(b:N) RETURN b } WITH * WHERE b.id = $id RETURN a.id",
+        "MATCH (a:N) WHERE COUNT { (a)--(:N {id: $id}) } >= $one RETURN a.id",
         "RETURN COUNT { MATCH (a:N)-->(b) WITH * WHERE a.id = $id }",
         "MATCH p = (:N {id: 0})-[*]->() WITH relationships(p) AS steps"
         " WHERE all(r IN steps WHERE r.w < 3) RETURN count(*)",
@@ -67,10 +69,19 @@ async def most_rows(node, statement, operator=""):
 )
 async def test_a_late_condition_reads_only_its_rows(node, statement):
     with without_rules(*RULES):
-        expected = await rows_of(node, statement, id=7)
+        expected = await rows_of(node, statement, id=7, one=1)
         assert await most_rows(node, statement) >= RING
-    assert sorted(await rows_of(node, statement, id=7)) == sorted(expected) != []
+    assert sorted(await rows_of(node, statement, id=7, one=1)) == sorted(expected) != []
     assert await most_rows(node, statement) <= 4
+
+
+@pytest.mark.parametrize("operator", [">", ">=", "="])
+@pytest.mark.parametrize("bound", [-1, -0.5, 0, 1, None, "text"])
+async def test_a_count_is_compared_with_any_parameter(node, operator, bound):
+    statement = f"MATCH (a:N) WHERE COUNT {{ (a)--(:N {{id: 7}}) }} {operator} $bound RETURN a.id"
+    with without_rules(*RULES):
+        expected = await rows_of(node, statement, bound=bound)
+    assert sorted(await rows_of(node, statement, bound=bound)) == sorted(expected)
 
 
 async def test_a_long_condition_is_not_copied_into_many_branches(node):

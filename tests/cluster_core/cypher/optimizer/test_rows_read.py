@@ -1,7 +1,6 @@
 """Tests that a statement which starts at a key reads no more rows in a graph ten times as large."""
 
 import asyncio
-import re
 from random import Random
 
 import pytest
@@ -14,14 +13,6 @@ from tests.oracle.cases import Statement
 pytestmark = [pytest.mark.slow, pytest.mark.full]
 
 COMMUNITIES = 4
-
-_KEY_INSIDE_CALL = r"RETURN v1 } WITH \* WHERE v1\.id"
-_COUNT_ABOVE_PARAMETER = r"[})] > \$"
-SCANS = {
-    "rows": f"{_KEY_INSIDE_CALL}|{_COUNT_ABOVE_PARAMETER}|(?i:shortest)",
-    "columns": f"{_KEY_INSIDE_CALL}|{_COUNT_ABOVE_PARAMETER}",
-}
-"""The forms that the planner cannot start at their key. Only the cache has a search to a set."""
 
 
 def keyed_families(chance):
@@ -47,10 +38,11 @@ def measure(mode, communities, forms):
     return on_forum(mode, communities, work)
 
 
-@pytest.mark.parametrize("mode", SCANS)
+@pytest.mark.parametrize("mode", ["rows", "columns"])
 def test_rows_read_from_a_key_do_not_grow_with_the_graph(mode):
     forms = [form for forms in keyed_families(Random(0)) for form in forms]
-    forms = [form for form in forms if not re.search(SCANS[mode], form.text)]
+    if mode == "rows":  # only the cache has a shortest-path search to a set of nodes
+        forms = [form for form in forms if "shortest" not in form.text.lower()]
     small, large = (measure(mode, size, forms) for size in (COMMUNITIES, 10 * COMMUNITIES))
     assert sum(small) > len(forms)
     grown = [
