@@ -46,7 +46,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from cluster_core.common.config import RaftConfig
 from cluster_core.common.ports import Random
@@ -255,10 +255,8 @@ class Raft:
         """Leader only: the index of the no-op entry that began this term."""
         return self._leadership.term_start
 
-    @property
-    def commit_untold(self) -> bool:
-        """True if :meth:`untold` may be non-empty."""
-        return self._leadership.commit_untold
+    commit_untold = cast("bool", property(attrgetter("_leadership.commit_untold")))
+    """True if :meth:`untold` may be non-empty. Each message reads it, so it has no Python frame."""
 
     @property
     def transferee(self) -> ReplicaId:
