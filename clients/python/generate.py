@@ -31,6 +31,7 @@ WANTED: Final = (
     *("Node", "Edge", "Version", "Counted", "TraversedNode", "TraversedEdge", "PathRow", "Graph"),
     *("Statistics", "OperationAnswer", "Problem", "SearchAnswer"),
     *("CypherStatistics", "CypherNotification", "PlanStep", "RunningTransactions", "Termination"),
+    *("StatementStatistics", "StatementsReset"),
     *("Change", "Resolved", "ClusterEvent"),
     *("ClusterStatus", "Database", "Index", "BackupJob", "Restore"),
 )

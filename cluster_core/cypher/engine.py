@@ -34,7 +34,7 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.commands.administration import AdministrationProgram
 from cluster_core.cypher.commands.schema import SchemaProgram
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
-from cluster_core.cypher.explain import encoded_steps, explained
+from cluster_core.cypher.explain import encoded_steps, explained, outline_of
 from cluster_core.cypher.fragments import (
     Failure,
     FragmentAnswer,
@@ -47,6 +47,7 @@ from cluster_core.cypher.logical.fragments import Split, split_of
 from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, UNSTABLE_PAGE, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
+from cluster_core.cypher.parser.fingerprints import fingerprint_of
 from cluster_core.cypher.parser.literals import Literals, Sites
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.cardinality import is_skewed
@@ -185,6 +186,7 @@ def _program(
         program = AdministrationProgram(statement.body, statement.mode, arguments)
     else:
         program = SchemaProgram(statement.body, statement.mode, arguments)
+    program.fingerprint = fingerprint_of(literals.fingerprint if literals else text)
     if statement.use or statement.inner_use:
         needs = program.requirements._replace(use=statement.use, inner_use=statement.inner_use)
         program.requirements = needs
@@ -212,6 +214,9 @@ async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
 
 class _QueryProgram:
     """A prepared query: its logical plan and its latest physical plans."""
+
+    fingerprint = ""
+    """Empty for the arguments of a command."""
 
     def __init__(
         self,
@@ -415,6 +420,10 @@ class _QueryProgram:
     ) -> Table:
         run.prepare = _prepare_dynamic
         plan = await self._variant(plan, run.parameters)
+        if (usage := run.store.usage) is not None and usage.fingerprint == self.fingerprint:
+            if not plan.outline:
+                plan.outline = await self._planning(partial(outline_of, plan.pipeline, self.text))
+            usage.plan = plan.outline
         parts = self._execute(plan, run, columns, stream=stream)
         table = await anext(parts)
         if table.has_more:
@@ -558,7 +567,7 @@ class _QueryProgram:
         planned = self._planned[key] = stats, await self._planning(work)
         return planned
 
-    def _planning(self, work: Callable[[], Plan]) -> Awaitable[Plan]:
+    def _planning(self, work: Callable[[], T]) -> Awaitable[T]:
         return _in_thread_if_long(len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs, work)
 
     async def _variant(self, plan: Plan, parameters: Mapping[str, Datum]) -> Plan:

@@ -9,17 +9,20 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.columns.shard import Traffic
+from cluster_core.cypher.parser.fingerprints import strings_of, without_values
 from cluster_core.cypher.runtime.cached.fragments import Scatter
 from cluster_core.cypher.runtime.cached.overlay import Overlay
 from cluster_core.cypher.runtime.context import PieceUsage, ResourceUsage
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline
 from cluster_core.cypher.statements import Execution, PlanStep
 
-__all__ = ["encoded_steps", "explained"]
+__all__ = ["encoded_steps", "explained", "outline_of"]
 
 DEPTH_MAX: Final = 100
 """Clients walk the tree recursively, so the first operators of a longer pipeline are omitted."""
 _DETAILS_MAX: Final = 300
+_OUTLINE_STEPS_MAX: Final = 60
+_VARIABLES_MAX: Final = 10
 _PIECES_MAX: Final = 64
 """Further pieces of a fragment are only counted in its totals."""
 
@@ -51,6 +54,24 @@ def explained(
         scanned=None if profile is None else 0,
         children=below,
     )
+
+
+def outline_of(pipeline: Pipeline, text: str) -> bytes:
+    """Encode a plan without the literals of its statement, ``text``, in a bounded size."""
+    strings, room = strings_of(text), _OUTLINE_STEPS_MAX
+
+    def outlined(step: PlanStep) -> PlanStep:
+        nonlocal room
+        if (room := room - 1) < 0:
+            return PlanStep(name="…")
+        return replace(
+            step,
+            details=without_values(step.details, strings),
+            variables=[name for name in step.variables[:_VARIABLES_MAX] if name.isidentifier()],
+            children=[outlined(child) for child in step.children if room >= 0],
+        )
+
+    return msgspec.msgpack.encode(outlined(explained(pipeline, (), servers=["its holders"])))
 
 
 def encoded_steps(
@@ -102,6 +123,8 @@ def _tree(
             time_ms=None if spent is None else round(1000 * spent.seconds, 3),
             execution=None if spent is None else _execution_of(spent),
         )
+        if spent is not None and spent.value_lookups and operator.name.endswith("Scan"):
+            step = replace(step, details=f"{step.details}, by a value index of the cache")
         if operator.stage is Scatter and profile is not None:
             step = _with_pieces(step, profile.get(operator.inner[0][0], ResourceUsage()))
         elif operator.stage is Scatter:

@@ -23,6 +23,7 @@ __all__ = [
     "cartesian_product",
     "gql_status_of",
     "unknown_name",
+    "unreachable_servers",
 ]
 
 NameKind = Literal["label", "type", "key"]
@@ -43,7 +44,7 @@ class Notification(msgspec.Struct, frozen=True):
     title: str
     description: str
     severity: Literal["WARNING", "INFORMATION"]
-    category: Literal["UNRECOGNIZED", "PERFORMANCE"]
+    category: Literal["UNRECOGNIZED", "PERFORMANCE", "TOPOLOGY"]
     position: Position
 
 
@@ -115,8 +116,15 @@ UNSTABLE_PAGE: Final = Notification(
     "PERFORMANCE",
     Position(0, 1, 1),
 )
+_UNREACHABLE: Final = _Kind(
+    "Neo.ClientNotification.Cluster.ServerNotAvailable",
+    "Some servers did not respond.",
+    "01000",
+    "warn: server is not available",
+)
 _BY_CODE: Final = {
-    kind.code: kind for kind in (_CARTESIAN_PRODUCT, _UNSTABLE_PAGE, *_UNKNOWN.values())
+    kind.code: kind
+    for kind in (_CARTESIAN_PRODUCT, _UNSTABLE_PAGE, _UNREACHABLE, *_UNKNOWN.values())
 }
 _ABSENCE: Final = {
     "label": "No node has the label",
@@ -146,6 +154,12 @@ def cartesian_product(text: str, start: int) -> Notification:
         "every match of the others. That is slow if several of them match many rows."
     )
     return Notification(kind.code, kind.title, description, "INFORMATION", "PERFORMANCE", position)
+
+
+def unreachable_servers(names: list[str]) -> Notification:
+    description = f"The figures of {', '.join(names)} are missing: there was no response."
+    kind, position = _UNREACHABLE, Position(0, 1, 1)
+    return Notification(kind.code, kind.title, description, "WARNING", "TOPOLOGY", position)
 
 
 def gql_status_of(notification: Notification) -> tuple[str, str]:

@@ -88,6 +88,11 @@ class Program(Protocol):
     def requirements(self) -> Requirements: ...
 
     @property
+    def fingerprint(self) -> str:
+        """Its text without values, by which the statement statistics know it."""
+        ...
+
+    @property
     def columns(self) -> Sequence[str]:
         """The columns of a query. Those of a command are known only from its result."""
         ...

@@ -33,6 +33,8 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deployment import Deployment
 from cluster_core.common.named_graphs import GraphCatalog
+from cluster_core.common.statement_statistics import StatementStatistics
+from cluster_core.common.statement_usage import Usage
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.change_log import ChangeLog
 from cluster_core.cypher.fragments import FragmentServers
@@ -54,6 +56,7 @@ __all__ = [
     "GraphStatistics",
     "Index",
     "IndexQuery",
+    "IndexUse",
     "Links",
     "Of",
     "Reads",
@@ -97,6 +100,14 @@ class Links(NamedTuple):
     """Empty unless requested."""
 
 
+class IndexUse(NamedTuple):
+    """The reads of an index on all servers. The times are in milliseconds since the epoch."""
+
+    since_ms: int
+    reads: int = 0
+    last_read_ms: int | None = None
+
+
 class Index(NamedTuple):
     """A declared index or constraint. A lookup index has no label and no properties."""
 
@@ -120,6 +131,8 @@ class Index(NamedTuple):
     """Set for a vector or full-text index, whose ``label`` is empty."""
     failure: str = ""
     """The reason why a search index has the state ``failed``."""
+    usage: IndexUse | None = None
+    """Set only by :meth:`Schema.with_reads`."""
 
     @property
     def labels(self) -> tuple[str, ...]:
@@ -333,6 +346,10 @@ class CacheAccess(Protocol):
         """True if this server's cache has the properties of only some partitions."""
         ...
 
+    def count_cached_lookup(self, labels: Sequence[str], name: str) -> None:
+        """Count a lookup in a value index as a read of the declared indexes that it stands for."""
+        ...
+
     def fragment_servers(self) -> FragmentServers: ...
 
     def intern(self, value: Datum) -> Datum:
@@ -418,6 +435,10 @@ class Schema(Protocol):
         """Return all declared indexes."""
         ...
 
+    async def with_reads(self, indexes: Sequence[Index]) -> list[Index]:
+        """Return ``indexes`` with their usage, for which all servers are asked."""
+        ...
+
     async def indexes_named(self, name: str) -> list[Index]:
         """Return the declared indexes with this name. Their states are not filled in."""
         ...
@@ -498,6 +519,17 @@ class Services(Protocol):
     async def running_transactions(self, ids: Sequence[str] | None) -> list[RunningTransaction]: ...
 
     async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]: ...
+
+    @property
+    def usage(self) -> Usage | None:
+        """The counters of the client's statement, for the statement statistics."""
+        ...
+
+    async def statement_statistics(self) -> StatementStatistics: ...
+
+    async def reset_statement_statistics(self) -> list[str]:
+        """Return the servers that did not answer."""
+        ...
 
 
 class Store(Reads, CacheAccess, Writes, Batching, Schema, Services, Protocol):

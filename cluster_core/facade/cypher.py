@@ -15,6 +15,7 @@ from cluster_core.common.activity import (
     database_of_transaction,
 )
 from cluster_core.common.deadlines import in_ms
+from cluster_core.common.statement_statistics import StatementStatistics
 from cluster_core.common.types import (
     META_GROUP,
     Consistency,
@@ -206,6 +207,19 @@ class CypherApi(FacadeBase):
         if not self._covers(id):
             return Termination(id, None, "not_found")
         return (await self.node.activity.terminate(client or ClientInfo(), [id]))[0]
+
+    async def statement_statistics(
+        self, *, limit: int | None = None, client: ClientInfo | None = None
+    ) -> StatementStatistics:
+        """Report the ``limit`` statements of this database with the most time on all servers, and
+        the indexes that they lack, as far as ``client`` may see them.
+        """
+        reports, indexes = self.node.statement_reports, self._open.indexes
+        return await reports.report(client or ClientInfo(), self._name, indexes, limit)
+
+    async def reset_statement_statistics(self, *, client: ClientInfo | None = None) -> list[str]:
+        """Forget the statements that ``client`` may see. Return the servers that did not answer."""
+        return await self.node.statement_reports.reset(client or ClientInfo(), self._open.name)
 
     def _covers(self, transaction: str) -> bool:
         selected = self._selected

@@ -11,7 +11,7 @@ from cluster_core.common.hlc import format_timestamp
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import InvalidRequest, NotFound
 from cluster_core.graph.evaluation.keyed_operations import NodeKey
-from cluster_core.graph.indexes.unique import UniqueKey
+from cluster_core.graph.indexes.unique import UniqueKey, index_of
 from cluster_core.scan.plan import Get, Query, ShortestPath, Traverse
 from cluster_core.scan.scatter_gather import ScatterGather
 
@@ -48,6 +48,8 @@ async def resolve_keys(
                 f"the unique index on {one.named.label} can only be read as of {since} or later"
             )
             raise InvalidRequest(detail, errors=[{"where": "as_of", "why": detail}])
+    for index in {index_of(lookup.key) for lookup in sought.values()}:
+        gather.host.count_index_read(index)
     found = await gather.owners([one.key for one in sought.values()])
     owners = dict(zip(sought, found, strict=True))
     if isinstance(query, Get):

@@ -61,6 +61,10 @@ class QueryHost(Protocol):
         """Return the property indexes on ``labels`` that are known to be READY everywhere."""
         ...
 
+    def count_index_read(self, index: int, /) -> None:
+        """Count a lookup in the index with this id, for ``SHOW INDEXES``."""
+        ...
+
     def serving_nodes(self, partitions: Iterable[int], point: ReadPoint) -> dict[int, NodeId]:
         """Choose a server with a replica of each partition, preferring this one if it may serve.
 

@@ -285,7 +285,10 @@ class _ServerScan:
 def _access(query: FindNodes | FindEdges | Count, gather: ScatterGather) -> Access:
     timestamp = gather.point.timestamp
     usable = [one for one in gather.host.indexes(labels_of(query)) if one.since <= timestamp]
-    return choose_access(query, usable)
+    access = choose_access(query, usable)
+    if access.index:
+        gather.host.count_index_read(access.index)
+    return access
 
 
 def _note_index(gather: ScatterGather, access: Access, refused: bool) -> None:

@@ -44,6 +44,7 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
+from cluster_core.coordinator.statements.activity.reports import StatementReports
 from cluster_core.coordinator.statements.execution.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
@@ -123,6 +124,7 @@ class Shared(Protocol):
     database_catalog: Databases
     comparison: ConsistencyChecker
     activity: ClusterActivity
+    statement_reports: StatementReports
     budgets: Budgets
     column_metrics: ColumnCacheMetrics
     search_metrics: SearchMetrics
@@ -383,6 +385,7 @@ class Database:
             self.name,
             self._named_graphs,
             self.feed,
+            self._server.statement_reports,
         )
         return Statements(context, self._server.budgets.admission)
 
@@ -536,6 +539,7 @@ class Database:
         self.stop_tasks()
         self.router.disconnect()
         self._server.activity.local.terminate_all(self.name, "because its database was dropped")
+        self._server.activity.local.statements.reset(self.name)
         self.bus.close(NotFound(f"the database `{self.name}` was dropped"))
 
     async def close(self) -> None:

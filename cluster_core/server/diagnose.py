@@ -13,6 +13,7 @@ from itertools import compress
 from typing import Final, NamedTuple, TypeVar
 
 from cluster_core.catalog.databases import DatabaseInfo
+from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Clock
 from cluster_core.common.release import VERSION
@@ -78,10 +79,16 @@ class Diagnostics:
     async def facts(self, is_shown: Callable[[str], bool]) -> Facts:
         """Collect the current facts about the cluster, and about the databases that are shown."""
         node, deadline = self._node, within(ANSWERS_S)
-        rebalancing, indexes, told = await asyncio.gather(
+
+        def indexes_of(name: str) -> IndexTable | None:
+            info = node.database_catalog.find(name) if is_shown(name) else None
+            return None if info is None else node.databases.of(info).indexes
+
+        rebalancing, indexes, told, advice = await asyncio.gather(
             _in_time(node.progress.status(deadline), deadline),
             self._indexes(is_shown, deadline),
             self._ask_peers(deadline),
+            node.statement_reports.advice(indexes_of),
         )
         small = [peer for peer, (report, _) in told.items() if report.is_column_cache_too_small]
         without_disk = await self._caches_without_disk(small, within(ANSWERS_S))
@@ -114,6 +121,7 @@ class Diagnostics:
             clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},
             timekeepers=node.member_directory.members.timekeepers,
             rebalancing=rebalancing,
+            advice=advice,
             backups=node.backups.known(),
             pins=node.backups.pins.known(),
             is_open=node.credentials.principals(may_be_old=True).is_open,

@@ -17,8 +17,7 @@ class SystemClock:
     def wall_ms(self) -> int:
         return time.time_ns() // 1_000_000
 
-    def steady_s(self) -> float:
-        return time.monotonic()
+    steady_s = staticmethod(time.monotonic)  # every statement calls it several times
 
 
 class NoTransport:

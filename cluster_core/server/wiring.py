@@ -44,6 +44,7 @@ from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.activity.registry import ActivityRegistry
+from cluster_core.coordinator.statements.activity.reports import StatementReports
 from cluster_core.errors import (
     KotobaError,
 )
@@ -366,13 +367,14 @@ class Subsystems(ABC):
         )
 
     def _wire_activity(self, incarnation: int) -> None:
-        """Create the registry of running Cypher transactions."""
+        """Create the registry of running Cypher transactions, and the statement statistics."""
         slow_ms = self.config.limits.slow_statement_ms
         self.activity = ClusterActivity(
             ActivityRegistry(self.node_id, incarnation, self.wall, slow_ms),
             self.rpc,
             lambda: self.member_directory.members.present,
         )
+        self.statement_reports = StatementReports(self.activity, self.rpc)
         self.credentials.enforcers.append(
             lambda current: self.activity.local.terminate_revoked(current, self.api_keys.now())
         )

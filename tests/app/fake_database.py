@@ -19,6 +19,7 @@ from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.security.principals import Principal
+from cluster_core.common.statement_statistics import StatementStatistics
 from cluster_core.common.status import (
     BackupJobStatus,
     BackupStatus,
@@ -326,6 +327,16 @@ class FakeDatabase:
     async def terminate_transaction(self, id: str, **how: Any) -> Termination:
         self._note(("terminate", id), **how)
         return Termination(id, "shop", "terminated")
+
+    async def statement_statistics(self, **how: Any) -> StatementStatistics:
+        self._note("statements", **how)
+        return StatementStatistics(
+            statements=[], statement_count=0, total_ms=0.0, advice=[], unreachable=["node2"]
+        )
+
+    async def reset_statement_statistics(self, **how: Any) -> list[str]:
+        self._note("reset statements", **how)
+        return ["node2"]
 
     def bolt_addresses_of(self, database: str) -> tuple[list[str], list[str]]:
         return [], []

@@ -179,6 +179,9 @@ async def _use_a_named_graph(cluster: KotobaCluster) -> None:
 
 async def _terminate(cluster: KotobaCluster, *, servers: list[NodeName]) -> None:
     await cluster.running_transactions()
+    await cluster.statement_statistics()
+    await cluster.reset_statement_statistics()
+    await cluster.execute_cypher("SHOW INDEXES")
     ids = [f"{server}-transaction-0" for server in servers]
     await cluster.execute_cypher("TERMINATE TRANSACTIONS $ids", {"ids": ids})
 

@@ -21,6 +21,7 @@ from kotoba_server.cli.neo4j_admin import ImportCommand
 from kotoba_server.cli.options import AS_JSON, WATCH, Version, new_app
 from kotoba_server.cli.restore import restore
 from kotoba_server.cli.standby import standby
+from kotoba_server.cli.statements import statements_app
 from kotoba_server.cli.transactions import transactions_app
 from kotoba_server.command_errors import CommandFailed, Misused
 from kotoba_server.connection.connect import connect
@@ -35,6 +36,7 @@ client_app.add_typer(partitions_app, name="partitions")
 client_app.add_typer(databases_app, name="databases")
 client_app.add_typer(keys_app, name="keys")
 client_app.add_typer(transactions_app, name="transactions")
+client_app.add_typer(statements_app, name="statements")
 
 
 @client_app.callback()

@@ -11,7 +11,16 @@ from typer.core import TyperGroup
 __all__ = ["GroupedCommands", "hoisted"]
 
 _SECTIONS: Final = {
-    "Data": ("cypher", "import", "export", "delete", "indexes", "transactions", "databases"),
+    "Data": (
+        "cypher",
+        "import",
+        "export",
+        "delete",
+        "indexes",
+        "transactions",
+        "statements",
+        "databases",
+    ),
     "JSON API": ("query", "op", "events"),
     "Cluster": ("status", "issues", "members", "partitions", "distribution", "rebalance", "keys"),
     "Backup and recovery": ("backup", "backups", "verify", "restore", "standby"),

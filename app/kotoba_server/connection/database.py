@@ -22,7 +22,7 @@ __all__ = [
 ]
 
 _SUGGESTION: Final = re.compile(
-    r"\bkotoba(?= (?:(?P<of_database>restore|partitions|indexes)"
+    r"\bkotoba(?= (?:(?P<of_database>restore|partitions|indexes|statements)"
     r"|--database|members|issues|status|rebalance|backups?|keys|transactions|cypher"
     r"|standby (?:status|stop(?= --empty|$)))\b)"
 )

@@ -74,6 +74,7 @@ from kotoba_server.gateway.routes import (
     restore,
     search,
     standby,
+    statements,
     status,
     transactions,
 )
@@ -216,6 +217,7 @@ def create_api() -> FastAPI:
         databases.router,
         keys.router,
         activity.router,
+        statements.router,
         entities.fast_router,
         entities.router,
         status.router,

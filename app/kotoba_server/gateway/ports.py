@@ -12,6 +12,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ServerMetrics
 from cluster_core.common.security.principals import Principal
+from cluster_core.common.statement_statistics import StatementStatistics
 from cluster_core.common.status import (
     BackupJobStatus,
     ClusterStatus,
@@ -208,6 +209,14 @@ class Graph(CypherDatabase, Protocol):
     async def terminate_transaction(
         self, id: str, *, client: ClientInfo | None = None
     ) -> Termination: ...
+
+    async def statement_statistics(
+        self, *, limit: int | None = None, client: ClientInfo | None = None
+    ) -> StatementStatistics: ...
+
+    async def reset_statement_statistics(
+        self, *, client: ClientInfo | None = None
+    ) -> list[str]: ...
 
     async def declare_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None

@@ -39,6 +39,7 @@ __all__ = [
     "Graph",
     "HeardState",
     "Index",
+    "IndexAdvice",
     "IndexState",
     "Leader",
     "Member",
@@ -63,6 +64,9 @@ __all__ = [
     "SearchAnswer",
     "SearchHit",
     "StatementPosition",
+    "StatementStatistics",
+    "StatementSummary",
+    "StatementsReset",
     "Statistics",
     "StatisticsConsistency",
     "Storage",
@@ -491,6 +495,20 @@ class Index(Struct, frozen=True, kw_only=True, omit_defaults=True):
     index cannot be built."""
 
 
+class IndexAdvice(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A missing index, and the work that it would have saved."""
+
+    command: str
+    index: str
+    """A short name, such as ``Person.email``."""
+    saved_rows: int
+    """The stored entries that would not have been read."""
+    saved_ms: float
+    """Their share of the statements' time."""
+    statements: int
+    """The number of fingerprints that lack it."""
+
+
 class Leader(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The server that leads a partition."""
 
@@ -762,6 +780,54 @@ class StatementPosition(Struct, frozen=True, kw_only=True, omit_defaults=True):
     offset: int
     line: int
     column: int
+
+
+class StatementStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The statements of one database, merged over the servers."""
+
+    statements: list[StatementSummary]
+    """By descending total time."""
+    statement_count: int
+    """The number of fingerprints, also of those beyond the limit."""
+    total_ms: float
+    """The time of all statements."""
+    advice: list[IndexAdvice]
+    """By descending ``saved_rows``."""
+    unreachable: list[str]
+    """Servers whose figures are missing, because they are down or of an older release."""
+
+
+class StatementSummary(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The totals of all statements with one fingerprint."""
+
+    statement: str
+    """The fingerprint: the text with ``?`` for each literal, and without comments."""
+    calls: int
+    total_ms: float
+    mean_ms: float
+    p99_ms: float
+    """The 99th percentile, rounded up by at most 9 %."""
+    wait_ms: float
+    """The part of ``total_ms`` spent waiting: for a snapshot, a lock, a commit, another server or
+    the statement's turn."""
+    rows_read: int
+    """Stored entries read, by all attempts."""
+    rows_returned: int
+    retries: int
+    """The times that a server ran it again, after a conflict or on a newer snapshot."""
+    errors: int
+    last_run_at: str
+    advice: list[str]
+    """Commands that create the indexes that it lacks, the most useful first."""
+    plan: PlanStep | None
+    """The plan of its latest run, without values."""
+
+
+class StatementsReset(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The result of a reset."""
+
+    unreachable: list[str]
+    """Servers that have kept their figures."""
 
 
 class Statistics(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -49,6 +49,8 @@ import type {
   RunningTransactions,
   SearchAnswer,
   SearchHit,
+  StatementStatistics,
+  StatementsReset,
   Termination,
   TransactionAnswer,
   Version,
@@ -239,6 +241,16 @@ export class Client {
   async terminateTransaction(id: string): Promise<Termination> {
     const path = `/v1/cypher/transactions/${encodeURIComponent(id)}`;
     return (await this.request("DELETE", path)) as Termination;
+  }
+
+  /** Lists the 500 statements with the most time, and the indexes that they lack. */
+  async statementStatistics(): Promise<StatementStatistics> {
+    return (await this.request("GET", "/v1/cypher/statements")) as StatementStatistics;
+  }
+
+  /** Forgets the statements so far: all for an admin, else those of this API key. */
+  async resetStatementStatistics(): Promise<StatementsReset> {
+    return (await this.request("DELETE", "/v1/cypher/statements")) as StatementsReset;
   }
 
   /**

@@ -663,6 +663,31 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cypher/statements": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Statement statistics and index advice
+         * @description Lists the statements of the database by their total time on all servers, and the indexes
+         *     that they lack. An `admin` sees those of all clients, and other roles only their own.
+         */
+        get: operations["get_statements"];
+        put?: never;
+        post?: never;
+        /**
+         * Reset the statement statistics
+         * @description Forgets the statements of the database that the client may see, on all servers.
+         */
+        delete: operations["reset_statements"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/nodes/{cid}": {
         parameters: {
             query?: never;
@@ -1641,6 +1666,30 @@ export interface paths {
          * @description Like `DELETE /v1/cypher/transactions/{id}`, in the named database.
          */
         delete: operations["terminate_transaction_in_database"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/databases/{database}/cypher/statements": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Statement statistics and index advice
+         * @description Like `GET /v1/cypher/statements`, in the named database.
+         */
+        get: operations["get_statements_in_database"];
+        put?: never;
+        post?: never;
+        /**
+         * Reset the statement statistics
+         * @description Like `DELETE /v1/cypher/statements`, in the named database.
+         */
+        delete: operations["reset_statements_in_database"];
         options?: never;
         head?: never;
         patch?: never;
@@ -3481,6 +3530,37 @@ export interface components {
             violation?: string | null;
         };
         /**
+         * IndexAdvice
+         * @description A missing index, and the work that it would have saved.
+         */
+        IndexAdvice: {
+            /** Command */
+            command: string;
+            /**
+             * Index
+             * @description A short name, such as `Person.email`.
+             */
+            index: string;
+            /**
+             * Saved Rows
+             * Format: int64
+             * @description The stored entries that would not have been read.
+             */
+            saved_rows: number;
+            /**
+             * Saved Ms
+             * Format: double
+             * @description Their share of the statements' time.
+             */
+            saved_ms: number;
+            /**
+             * Statements
+             * Format: int64
+             * @description The number of fingerprints that lack it.
+             */
+            statements: number;
+        };
+        /**
          * IndexRequest
          * @description An index definition. It covers both nodes and edges with the label.
          */
@@ -3579,7 +3659,7 @@ export interface components {
             databases?: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "restore_unprotected" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "column_cache_too_small" | "search_index_too_large" | "limit_reached" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "index_missing" | "restore_waits" | "restoring" | "restore_unprotected" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -5130,6 +5210,122 @@ export interface components {
             column: number;
         };
         /**
+         * StatementStatistics
+         * @description The statements of one database, merged over the servers.
+         */
+        StatementStatistics: {
+            /**
+             * Statements
+             * @description By descending total time.
+             */
+            statements: components["schemas"]["StatementSummary"][];
+            /**
+             * Statement Count
+             * Format: int64
+             * @description The number of fingerprints, also of those beyond the limit.
+             */
+            statement_count: number;
+            /**
+             * Total Ms
+             * Format: double
+             * @description The time of all statements.
+             */
+            total_ms: number;
+            /**
+             * Advice
+             * @description By descending `saved_rows`.
+             */
+            advice: components["schemas"]["IndexAdvice"][];
+            /**
+             * Unreachable
+             * @description Servers whose figures are missing, because they are down or of an older release.
+             */
+            unreachable: string[];
+        };
+        /**
+         * StatementSummary
+         * @description The totals of all statements with one fingerprint.
+         */
+        StatementSummary: {
+            /**
+             * Statement
+             * @description The fingerprint: the text with `?` for each literal, and without comments.
+             */
+            statement: string;
+            /**
+             * Calls
+             * Format: int64
+             */
+            calls: number;
+            /**
+             * Total Ms
+             * Format: double
+             */
+            total_ms: number;
+            /**
+             * Mean Ms
+             * Format: double
+             */
+            mean_ms: number;
+            /**
+             * P99 Ms
+             * Format: double
+             * @description The 99th percentile, rounded up by at most 9 %.
+             */
+            p99_ms: number;
+            /**
+             * Wait Ms
+             * Format: double
+             * @description The part of `total_ms` spent waiting: for a snapshot, a lock, a commit, another server or the statement's turn.
+             */
+            wait_ms: number;
+            /**
+             * Rows Read
+             * Format: int64
+             * @description Stored entries read, by all attempts.
+             */
+            rows_read: number;
+            /**
+             * Rows Returned
+             * Format: int64
+             */
+            rows_returned: number;
+            /**
+             * Retries
+             * Format: int64
+             * @description The times that a server ran it again, after a conflict or on a newer snapshot.
+             */
+            retries: number;
+            /**
+             * Errors
+             * Format: int64
+             */
+            errors: number;
+            /**
+             * Last Run At
+             * Format: date-time
+             */
+            last_run_at: string;
+            /**
+             * Advice
+             * @description Commands that create the indexes that it lacks, the most useful first.
+             */
+            advice: string[];
+            /** @description The plan of its latest run, without values. */
+            plan: components["schemas"]["PlanStep"] | null;
+        };
+        /**
+         * StatementsReset
+         * @description The result of a reset.
+         */
+        StatementsReset: {
+            /**
+             * Unreachable
+             * @description Servers that have kept their figures.
+             */
+            unreachable: string[];
+        };
+        /**
          * Statistics
          * @description Execution statistics of a query.
          */
@@ -5682,6 +5878,7 @@ export type Health = components['schemas']['Health'];
 export type HeardState = components['schemas']['HeardState'];
 export type HistoryAnswer = components['schemas']['HistoryAnswer'];
 export type Index = components['schemas']['Index'];
+export type IndexAdvice = components['schemas']['IndexAdvice'];
 export type IndexRequest = components['schemas']['IndexRequest'];
 export type IndexesAnswer = components['schemas']['IndexesAnswer'];
 export type Insistence = components['schemas']['Insistence'];
@@ -5758,6 +5955,9 @@ export type SearchHit = components['schemas']['SearchHit'];
 export type SearchRequest = components['schemas']['SearchRequest'];
 export type ShortestPath = components['schemas']['ShortestPath'];
 export type StatementPosition = components['schemas']['StatementPosition'];
+export type StatementStatistics = components['schemas']['StatementStatistics'];
+export type StatementSummary = components['schemas']['StatementSummary'];
+export type StatementsReset = components['schemas']['StatementsReset'];
 export type Statistics = components['schemas']['Statistics'];
 export type Storage = components['schemas']['Storage'];
 export type StoreDamage = components['schemas']['StoreDamage'];
@@ -9937,6 +10137,179 @@ export interface operations {
             };
             /** @description `not_found`: Not found */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_statements: {
+        parameters: {
+            query?: {
+                /** @description The most statements to list. */
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StatementStatistics"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    reset_statements: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StatementsReset"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -15845,6 +16218,203 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Termination"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_statements_in_database: {
+        parameters: {
+            query?: {
+                /** @description The most statements to list. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /** @description The name of the database, in any case. */
+                database: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StatementStatistics"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden; `password_change_required`: The password must be changed */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    reset_statements_in_database: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The name of the database, in any case. */
+                database: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StatementsReset"];
                 };
             };
             /** @description `unauthorized`: Unauthorized */

@@ -29,6 +29,7 @@ from cluster_core.common.types import (
     group_of,
     id_of,
 )
+from cluster_core.coordinator.read.index_reads import IndexReads
 from cluster_core.coordinator.read.point_reads import PointReads
 from cluster_core.coordinator.read.read_index import ReadIndexBatcher
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot, SnapshotRounds
@@ -107,6 +108,8 @@ class Reads:
         self.record_cache = router.host.record_cache
         self.cluster_version = router.cluster_version
         self.indexes = indexes
+        self.index_reads = IndexReads(router.rpc, clock)
+        self.count_index_read = self.index_reads.count
         self.steady_s = steady_s
         self.partitions = router.partitions
         self._leaders = leaders

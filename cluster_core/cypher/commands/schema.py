@@ -24,6 +24,7 @@ class SchemaProgram:
     reads_files = False
     in_transactions = is_autonomous = may_batch = False
     columns = ()
+    fingerprint = ""
 
     def __init__(
         self, command: CreateIndex | DropIndex, mode: str, prepare: Callable[[Query], Program]

@@ -63,7 +63,7 @@ _FILE_ROWS: Final = 1_000
 """The estimate for a CSV file, which planning does not open."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Plan:
     pipeline: Pipeline
     width: int
@@ -79,6 +79,8 @@ class Plan:
     savings: dict[int, float] = field(default_factory=dict)
     """The cache's estimated saving in each reading phase after a write (``phases.py``)."""
     variants: PlanVariants[Plan] | None = None
+    outline: bytes = b""
+    """Its description in the statement statistics, which its first run adds."""
 
     @property
     def is_distributed(self) -> bool:

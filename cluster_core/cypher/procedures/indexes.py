@@ -10,10 +10,11 @@ from operator import attrgetter
 from typing import Final
 
 from cluster_core.cypher.errors import CypherError, ProcedureCallFailed, argument_error
-from cluster_core.cypher.procedures.signatures import Procedure, Records
+from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records
 from cluster_core.cypher.store import Index, Schema
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.indexes.kinds import kind_named
+from cluster_core.graph.model.temporal.types import DAY_NS, DateTime
 
 __all__ = ["SHOWN", "TABLE", "constraint_type", "name_of"]
 
@@ -88,6 +89,10 @@ def _create_statement(index: Index) -> str:
     return f"CREATE CONSTRAINT {head} REQUIRE {properties} IS {requirement}"
 
 
+def _instant(epoch_ms: int | None) -> DateTime | None:
+    return None if epoch_ms is None else DateTime(*divmod(epoch_ms * 1_000_000, DAY_NS), 0)
+
+
 _Columns = dict[str, tuple[Kind, Callable[[Index], Datum]]]
 
 _NAMED: Final[_Columns] = {
@@ -107,10 +112,9 @@ _INDEX_COLUMNS: Final[_Columns] = {
     **_SCHEMA,
     "indexProvider": (Kind.STRING, lambda it: _options(it)["indexProvider"]),
     "owningConstraint": (Kind.STRING, lambda it: it.name if it.unique else None),
-    # Reads are not tracked.
-    "lastRead": (Kind.DATETIME, lambda it: None),
-    "readCount": (Kind.INTEGER, lambda it: None),
-    "trackedSince": (Kind.DATETIME, lambda it: None),
+    "lastRead": (Kind.DATETIME, lambda it: _instant(it.usage and it.usage.last_read_ms)),
+    "readCount": (Kind.INTEGER, lambda it: it.usage and it.usage.reads),
+    "trackedSince": (Kind.DATETIME, lambda it: _instant(it.usage and it.usage.since_ms)),
     "options": (Kind.MAP, _options),
     "failureMessage": (Kind.STRING, _failure),
     "createStatement": (Kind.STRING, _create_statement),
@@ -127,12 +131,17 @@ _CONSTRAINT_COLUMNS: Final[_Columns] = {
 
 
 async def _listing(
-    columns: _Columns, kind_of: Callable[[Index], str], store: Schema, kind: str, entity: str
+    columns: _Columns, kind_of: Callable[[Index], str], call: Invocation, kind: str, entity: str
 ) -> Records:
     """List what has a kind. The filters ``kind`` and ``entity`` are empty for all."""
+    indexes = await call.store.indexes()
+    if not call.yielded.isdisjoint(("lastRead", "readCount", "trackedSince")):
+        # Any scan of a label reads the entries of a lookup index, and none is counted.
+        counted = await call.store.with_reads([index for index in indexes if index.labels])
+        indexes = [*counted, *(index for index in indexes if not index.labels)]
     return (
         [value_of(index) for _, value_of in columns.values()]
-        for index in sorted(await store.indexes(), key=attrgetter("name"))
+        for index in sorted(indexes, key=attrgetter("name"))
         if kind_of(index) and kind in ("", kind_of(index)) and entity in ("", _entity(index))
     )
 
@@ -145,6 +154,7 @@ def _show(subject: str, columns: _Columns, kind_of: Callable[[Index], str], end:
         {"kind": Kind.STRING, "entityType": Kind.STRING},
         {name: kind for name, (kind, _) in columns.items()},
         partial(_listing, columns, kind_of),
+        takes_invocation=True,
         brief=names[: names.index(end)],
     )
 

@@ -12,6 +12,7 @@ from cluster_core.cypher.procedures import (
     schema,
     search,
     settings,
+    statistics,
 )
 from cluster_core.cypher.procedures.algo import procedures as algo
 from cluster_core.cypher.procedures.apoc import (
@@ -39,7 +40,7 @@ __all__ = ["ALL_AGGREGATES", "GRAPH_FUNCTIONS", "PROCEDURES", "register", "unreg
 PROCEDURES: Final[dict[str, Procedure]] = {
     procedure.name: procedure
     for subject in (
-        *(administration, database, indexes, schema, search, settings),
+        *(administration, database, indexes, schema, search, settings, statistics),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
         *(atomic, dynamic, export, load, rewire, type_properties),
         *(algo, cdc, gds),

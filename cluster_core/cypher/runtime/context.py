@@ -86,6 +86,8 @@ class ResourceUsage:
     row_loops: int = 0
     """The batches of rows that it produced, and the expressions that it evaluated row by row."""
     column_batches: int = 0
+    value_lookups: int = 0
+    """Its lookups in value indexes of the column cache."""
     pieces: list[PieceUsage] = field(default_factory=list)
     """For the first operator of a fragment: the pieces that were answered by request."""
     searched: Traffic = field(default_factory=Traffic)
@@ -106,6 +108,8 @@ class ExecutionContext:
     """The piece of a fragment that is running."""
     has_unstable_page = False
     """The rows of a page were too many to put into a stable order."""
+    value_lookups = 0
+    """The number of lookups in value indexes of the column cache."""
     store_cost = 0.0
     """The estimated cost of the statement without the column cache, if it has fragments."""
 

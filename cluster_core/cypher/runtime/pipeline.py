@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import weakref
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -346,11 +346,11 @@ async def flow_batches(
                 stack.append((index, stages[index].finish(), passing))
             index, batches, passing_before = stack[-1]
             output = await (
-                _step(batches, run, pipeline[index])
-                if index >= surplus_end
-                else _surplus_step(
-                    batches, stages[index], pipeline[index], stages[surplus_end], work
-                )
+                _surplus_step(batches, stages[index], pipeline[index], stages[surplus_end], work)
+                if index < surplus_end
+                else anext(batches, None)
+                if run.profile is None
+                else _profiled(batches, run, run.profile, pipeline[index])
             )
             rows = 0 if output is None else len(output)
             work, size = (
@@ -385,21 +385,15 @@ async def flow_batches(
             stage.close()
 
 
-def _step(
-    batches: Batches, run: ExecutionContext, operator: Operator
-) -> Awaitable[Batch | Rows | None]:
-    if run.profile is None:
-        return anext(batches, None)
-    return _profiled(batches, run, run.profile, operator)
-
-
 async def _surplus_step(
     batches: Batches, source: Stage, operator: Operator, consumer: Stage, work: int
 ) -> Batch | Rows | None:
-    """Like :func:`_step`, for a ``consumer`` that has enough. It may end the input instead."""
+    """Take the next batch for a ``consumer`` that has enough. It may end the input instead."""
     if consumer.wants_surplus(source, work):
         try:
-            return await _step(batches, source.run, operator)
+            if (profile := source.run.profile) is None:
+                return await anext(batches, None)
+            return await _profiled(batches, source.run, profile, operator)
         except (CypherError, TooLarge):
             consumer.give_up()
     source.satisfied = True
@@ -453,9 +447,10 @@ async def _profiled(
     claimed = profile.setdefault(None, ResourceUsage())
     spent = profile.setdefault(operator, ResourceUsage())
 
-    def unclaimed() -> tuple[int, float, int]:  # nested operators claim their share first
+    def unclaimed() -> tuple[int, float, int, int]:  # nested operators claim their share first
         scanned, loops = run.store.scanned - claimed.scanned, run.row_loops - claimed.row_loops
-        return scanned, run.store.steady_s() - claimed.seconds, loops
+        lookups = run.value_lookups - claimed.value_lookups
+        return scanned, run.store.steady_s() - claimed.seconds, loops, lookups
 
     before = unclaimed()
     batch = await anext(batches, None)
@@ -468,6 +463,7 @@ async def _profiled(
         usage.scanned += after[0] - before[0]
         usage.seconds += after[1] - before[1]
         usage.row_loops += after[2] - before[2]
+        usage.value_lookups += after[3] - before[3]
     spent.rows += len(batch or ())
     return batch
 

@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple, TypedDict
 
 import msgspec
 
+from cluster_core.common.statement_statistics import IndexAdvice
 from cluster_core.common.status import (
     BackupJobStatus,
     DamageStatus,
@@ -64,6 +65,7 @@ Code = Literal[
     "removal_waits",
     "rebalancing_paused",
     "index_conflicted",
+    "index_missing",
     "restore_waits",
     "restoring",
     "restore_unprotected",
@@ -206,6 +208,8 @@ class Facts:
     """True if the cluster has no user and no API key."""
     follow: FollowStatus | None = None
     history_retention_s: float = 86_400
+    advice: Mapping[str, tuple[Sequence[IndexAdvice], float]] = field(default_factory=dict)
+    """By database: its missing indexes, and the milliseconds of all its statements."""
     shows_users: bool = True
     databases: Mapping[str, DatabaseFacts] | None = None
     """In a cluster with several databases, those to report on, in place of the same fields here."""

@@ -18,6 +18,7 @@ from cluster_core.server.diagnostics import (
     members,
     replicas,
     standby,
+    statements,
     tenants,
 )
 from cluster_core.server.diagnostics.facts import Facts, Issue, Severity
@@ -50,6 +51,7 @@ _RULES: Final[tuple[_Rule, ...]] = (
     caches.column_cache_too_small,
     caches.search_index_too_large,
     tenants.limit_reached,
+    statements.index_missing,
     replicas.index_conflicted,
     backups.restore,
     backups.restore_unprotected,

@@ -106,6 +106,9 @@ class QueryNode:
     def indexes(self, labels) -> list[IndexDefinition]:
         return [one for one in self.known if one.label in labels]
 
+    def count_index_read(self, index: int) -> None:
+        pass
+
     def serving_node(self, partition: int) -> NodeId:
         names = sorted(self._rpc)
         return names[partition % len(names)]

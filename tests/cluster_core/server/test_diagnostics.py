@@ -12,6 +12,7 @@ import pytest
 import typer
 from msgspec.structs import replace as changed
 
+from cluster_core.common.statement_statistics import IndexAdvice
 from cluster_core.common.status import (
     DamageStatus,
     FollowStatus,
@@ -155,6 +156,10 @@ TWINS: Final = IndexStatus(
     twins=[(b"a", b"b")],
 )
 DRAINING: Final = [member("node1"), member("node2"), member("node3", state="draining")]
+
+MISSING: Final = IndexAdvice(
+    command="CREATE INDEX FOR (n:A) ON (n.a)", index="A.a", saved_rows=9, saved_ms=6e3, statements=1
+)
 
 CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (WELL, []),
@@ -300,6 +305,12 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         with_report("node2", shortages=[Shortage("memory_bytes_max", "memory", "neo4j", "", 90)]),
         [("notice", "limit_reached", "node2 ran out of memory in the last 5 minutes: database")],
     ),
+    (
+        replace(WELL, advice={"shop": ([MISSING], 10_000)}),
+        [("notice", "index_missing", "the statements of database shop spend 60% of their time")],
+    ),
+    (replace(WELL, advice={"shop": ([MISSING], 20_000)}), []),
+    (replace(WELL, advice={"shop": ([MISSING], 10_000)}, shows_users=False), []),
     (
         with_report("node2", search_indexes_too_large=1),
         [("warning", "search_index_too_large", "a vector or full-text index does not fit")],

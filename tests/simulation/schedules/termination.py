@@ -156,9 +156,19 @@ async def list_without_some_servers(world: World) -> None:
     """One peer is down and the other, like an older release, does not know the requests."""
     await at_home(world)
     node, down, older = world.nodes
-    for method in ("activity.list", "activity.terminate"):
+    for server in world.nodes:
+        await _start(server, "RETURN 1")
+    merged = await node.ask(lambda it: it.statement_statistics())
+    assert [each.calls for each in merged.statements if each.statement == "RETURN ?"] == [3]
+    assert await older.ask(lambda it: it.reset_statement_statistics()) == []
+    assert (await node.ask(lambda it: it.statement_statistics())).statements == []
+    for method in ("activity.list", "activity.terminate", "statements.read", "index.reads"):
         del older.cluster.node.rpc._handlers[method]
     await down.crash()
+    assert (await _start(node, "SHOW INDEXES")).columns[-1] == "readCount"
+    listing = await _start(node, "CALL kotoba.statements() YIELD unreachable")
+    assert listing.rows == [[[down.name, older.name]]]
+    assert f"{down.name}, {older.name}" in listing.notifications[0].description
     assert (await _running(node)).unreachable == [down.name, older.name]
     assert (await node.ask(lambda it: it.terminate_transaction("x"))).outcome == "unknown"
     await older.crash()

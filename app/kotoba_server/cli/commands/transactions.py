@@ -10,7 +10,7 @@ from kotoba_server.cli.commands.client import print_json
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.single_request import request
 
-__all__ = ["show", "terminate"]
+__all__ = ["printable", "show", "terminate"]
 
 _PATH: Final = "/v1/cypher/transactions"
 _COUNTERS: Final = ("scanned", "rows", "changes", "committed_batches")
@@ -32,10 +32,10 @@ def _described(one: dict[str, Any]) -> str:
     head = (one["id"], one["state"], elapsed, one["server"], one["username"], one["client_address"])
     counters = (f"{name.replace('_', ' ')} {one[name]:,}" for name in _COUNTERS if one[name])
     lines = (one["statement"], ", ".join(counters), one["details"])
-    return "\n  ".join(["  ".join(filter(None, head)), *map(_printable, filter(None, lines))])
+    return "\n  ".join(["  ".join(filter(None, head)), *map(printable, filter(None, lines))])
 
 
-def _printable(text: str) -> str:
+def printable(text: str) -> str:
     """Return another client's text as one line without terminal control characters."""
     return "".join(it if it.isprintable() else "?" for it in " ".join(text.split()))
 

@@ -69,6 +69,7 @@ WATCH_ALL: Final = Need("reader", may_be_old=True)
 WATCH_OWN: Final = Need("reader")
 SIGNED_IN: Final = Need("reader")
 """Met even by a user who must change the password. Each statement is authorized separately."""
+ACCESS: Final = Need("reader", ("access",))
 READ: Final = Need("reader", ("read",))
 WRITE: Final = Need("writer", ("write",))
 SCHEMA: Final = Need("admin", ("index", "constraint"))
@@ -112,6 +113,8 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/cypher/transactions"): SIGNED_IN,
     ("POST", "/v1/cypher/transactions/{id}/commit"): SIGNED_IN,
     ("DELETE", "/v1/cypher/transactions/{id}"): SIGNED_IN,
+    ("GET", "/v1/cypher/statements"): ACCESS,  # only an admin reaches those of others
+    ("DELETE", "/v1/cypher/statements"): ACCESS,
     ("GET", "/v1/indexes"): READ,
     (WEBSOCKET, "/v1/events"): READ,
     ("POST", "/v1/operations"): WRITE,

@@ -17,6 +17,8 @@ from kotoba_client.models import (
     Index,
     Restore,
     RunningTransactions,
+    StatementsReset,
+    StatementStatistics,
     Termination,
 )
 
@@ -55,6 +57,14 @@ class AsyncAdministration(AsyncBase):
         """Roll back a running Cypher transaction. Raises NotFound if it has ended."""
         path = f"/v1/cypher/transactions/{quote(id, safe='')}"
         return await self._answer(untimed("DELETE", path), Termination)
+
+    async def statement_statistics(self, limit: int = 500) -> StatementStatistics:
+        """List the statements with the most time, and the indexes that they lack."""
+        request = untimed("GET", "/v1/cypher/statements", parameters={"limit": str(limit)})
+        return await self._answer(request, StatementStatistics)
+
+    async def reset_statement_statistics(self) -> StatementsReset:
+        return await self._answer(untimed("DELETE", "/v1/cypher/statements"), StatementsReset)
 
     async def indexes(self) -> list[Index]:
         return (await self._answer(untimed("GET", "/v1/indexes"), _Indexes)).indexes

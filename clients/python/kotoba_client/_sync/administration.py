@@ -19,6 +19,8 @@ from kotoba_client.models import (
     Index,
     Restore,
     RunningTransactions,
+    StatementsReset,
+    StatementStatistics,
     Termination,
 )
 
@@ -57,6 +59,14 @@ class Administration(Base):
         """Roll back a running Cypher transaction. Raises NotFound if it has ended."""
         path = f"/v1/cypher/transactions/{quote(id, safe='')}"
         return self._answer(untimed("DELETE", path), Termination)
+
+    def statement_statistics(self, limit: int = 500) -> StatementStatistics:
+        """List the statements with the most time, and the indexes that they lack."""
+        request = untimed("GET", "/v1/cypher/statements", parameters={"limit": str(limit)})
+        return self._answer(request, StatementStatistics)
+
+    def reset_statement_statistics(self) -> StatementsReset:
+        return self._answer(untimed("DELETE", "/v1/cypher/statements"), StatementsReset)
 
     def indexes(self) -> list[Index]:
         return (self._answer(untimed("GET", "/v1/indexes"), _Indexes)).indexes

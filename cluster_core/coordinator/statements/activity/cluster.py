@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from itertools import chain
 from typing import Final, TypeVar
 
 import msgspec
@@ -28,7 +29,7 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
 from cluster_core.errors import KotobaError
-from cluster_core.replication.messaging.methods import Method
+from cluster_core.replication.messaging.methods import Method, RequestT
 from cluster_core.replication.messaging.rpc import PeerRpc
 
 __all__ = ["ClusterActivity"]
@@ -69,9 +70,9 @@ class ClusterActivity:
         self, client: ClientInfo, ids: Sequence[str] | None = None
     ) -> RunningTransactions:
         request = _request(client, ids)
-        found, unreachable = await self._ask_peers(_LIST, request)
-        found += await self._describe(request)
-        found = [running for running in found if _may_see(client, running.id)]
+        lists, unreachable = await self.ask_peers(_LIST, request)
+        lists.append(await self._describe(request))
+        found = [running for running in chain(*lists) if _may_see(client, running.id)]
         return RunningTransactions(sorted(found, key=lambda one: -one.elapsed_ms), unreachable)
 
     async def terminate(self, client: ClientInfo, ids: Sequence[str]) -> list[Termination]:
@@ -81,25 +82,25 @@ class ClusterActivity:
         found = self._terminate(request)
         unreachable: list[NodeId] = []
         if len(found) < len(wanted):
-            more, unreachable = await self._ask_peers(_TERMINATE, request)
-            found += more
+            more, unreachable = await self.ask_peers(_TERMINATE, request)
+            found += chain(*more)
         by_id = {one.id: one for one in found}
         return [
             by_id.get(one) or Termination(one, None, "unknown" if unreachable else "not_found")
             for one in wanted
         ]
 
-    async def _ask_peers(
-        self, method: Method[_ActivityRequest, list[T]], request: _ActivityRequest
+    async def ask_peers(
+        self, method: Method[RequestT, T], request: RequestT, timeout_s: float = RESPONSE_S_MAX
     ) -> tuple[list[T], list[NodeId]]:
-        deadline = within(RESPONSE_S_MAX)
+        """Return the responses of the other members, and the members that gave none."""
+        deadline = within(timeout_s)
         found: list[T] = []
         unreachable: list[NodeId] = []
 
         async def ask(peer: NodeId) -> None:
             try:
-                response = await self._rpc.call(peer, method, request, deadline)
-                found.extend(response)
+                found.append(await self._rpc.call(peer, method, request, deadline))
             except KotobaError:
                 unreachable.append(peer)
 

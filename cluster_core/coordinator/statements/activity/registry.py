@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from cluster_core.catalog.principals import Principals
 from cluster_core.common.activity import (
+    SYSTEM_DATABASE,
     ClientInfo,
     RunningTransaction,
     TerminationOutcome,
@@ -32,8 +33,10 @@ from cluster_core.common.named_graphs import Addition
 from cluster_core.common.ports import Clock
 from cluster_core.common.security.principals import Privilege
 from cluster_core.common.security.redaction import REDACTED, password_offset, redacted
+from cluster_core.common.statement_usage import Usage
 from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.coordinator.statements.activity.statistics import StatementTable
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.errors import (
     KotobaError,
@@ -84,6 +87,7 @@ class ActivityRegistry:
         self.clock: Final = clock
         self.slow_ms: Final = slow_ms
         self.running: Final[dict[int, Activity]] = {}
+        self.statements: Final = StatementTable()
         self.timers: Final = Timers()
         """The timeouts of the transactions and their statements."""
         start = sha256(f"{node_id} {incarnation}".encode()).digest()[:7]
@@ -143,6 +147,8 @@ class Activity:
     """The additions of all its statements to named graphs, which a conflict undoes."""
     privileges: frozenset[Privilege | Literal["admin"]] = frozenset()
     """The privileges that its statements have needed."""
+    usage: Usage | None = None
+    """The counters of its latest statement."""
 
     def __init__(
         self, registry: ActivityRegistry, client: ClientInfo, database: str, outer: Activity | None
@@ -173,13 +179,16 @@ class Activity:
         """
         self._attempt, self._is_stalled = attempt, is_stalled
 
-    def begin_statement(self, statement: Statement) -> None:
+    def begin_statement(self, statement: Statement) -> Usage:
         self._statement, self._statement_number = statement, next(self._registry.numbers)
         needed = statement.program.requirements.privileges
         self.privileges = self.privileges.union(needed)
         self.is_administration = self.client.is_admin and "access" not in needed
-        self._statement_began_s = self._registry.clock.steady_s()
+        steady_s = self._registry.clock.steady_s
+        self._statement_began_s = steady_s()
         self.journal = Activity.journal
+        self.usage = Usage(statement.program.fingerprint, statement.now_ms, steady_s)
+        return self.usage
 
     @property
     def statement_number(self) -> int:
@@ -198,9 +207,14 @@ class Activity:
     def end_statement(
         self, statement: Statement, error: BaseException | None, elapsed_ms: float | None = None
     ) -> None:
-        """Log the statement if it was slow. An error's message may quote values, and is omitted."""
+        """Count the statement, and log it if it was slow.
+
+        An error's message may quote values, and is omitted.
+        """
         if elapsed_ms is None:
-            elapsed_ms = self._ms_since(self._statement_began_s)
+            elapsed_ms = 1000 * (self._registry.clock.steady_s() - self._statement_began_s)
+        if self.usage is not None:
+            self.record(self.usage, elapsed_ms / 1000, has_failed=error is not None)
         if 0 < self._registry.slow_ms <= elapsed_ms:
             failure = error.code if isinstance(error, KotobaError) else "interrupted"
             log.warning(
@@ -214,6 +228,13 @@ class Activity:
             )
         if self._statement is statement:
             self._statement, self.details = None, ""
+
+    def record(self, usage: Usage, elapsed_s: float, *, has_failed: bool) -> None:
+        """Add a run to the statement statistics. Those of ``system`` have no reader."""
+        if self.database != SYSTEM_DATABASE:
+            self._registry.statements.record(
+                self.database, self.client.key_id, usage, elapsed_s, has_failed=has_failed
+            )
 
     def end(self) -> None:
         self._registry.running.pop(self.number, None)

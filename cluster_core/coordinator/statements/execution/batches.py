@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from itertools import count
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -101,17 +102,17 @@ class Batches:
             await asyncio.wait(self._running.values())
 
     def _with_count(self, error: KotobaError) -> KotobaError:
-        count = self._activity.committed_batches
-        detail, extra = error.detail, {**error.extra, "committed": count}
-        if count or self._in_doubt:
-            detail += f"; {count} of its transactions are committed"
+        done = self._activity.committed_batches
+        detail, extra = error.detail, {**error.extra, "committed": done}
+        if done or self._in_doubt:
+            detail += f"; {done} of its transactions are committed"
         if self._in_doubt:
             detail += f", and {self._in_doubt} more may be"
-            return OutcomeUnknown(detail, committed=count, in_doubt=self._in_doubt)
+            return OutcomeUnknown(detail, committed=done, in_doubt=self._in_doubt)
         if isinstance(error, OutcomeUnknown):
             return (OutcomeUnknown if self._has_written else StatementTimedOut)(detail, **extra)
         if isinstance(error, RetryError) and self._has_written:
-            return OutcomeUnknown(detail, committed=count)
+            return OutcomeUnknown(detail, committed=done)
         error.detail, error.extra = detail, extra
         return error
 
@@ -130,13 +131,19 @@ class Batches:
         self._activity.reschedule(None if self._running else deadline)
 
     async def _run_batch(self, batch: Activity, work: BatchWork, rows: int) -> BatchOutcome:
+        usage, runs = self._activity.usage, count()
+        assert usage is not None
+
         async def whole(store: SnapshotStore) -> Any:
+            store.snapshot_reader.usage = usage
+            usage.attempts += next(runs) > 0
             return await work(store), await store.finish()
 
         attempts = RetryLoop(self._context, in_ms(self._timeout_ms), batch)
         make_store, end = partial(writable, self._context), partial(self._end_batch, batch)
         try:
-            return BatchOutcome(batch.id, await attempts.until_done(make_store, whole, end))
+            output = await usage.timed(attempts.until_done(make_store, whole, end))
+            return BatchOutcome(batch.id, output)
         except KotobaError as error:
             self._in_doubt += batch.is_committing
             is_fatal = batch.is_committing or isinstance(error, Terminated)

@@ -22,6 +22,7 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
+from cluster_core.coordinator.statements.activity.reports import StatementReports
 from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX, Speculation
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
@@ -60,6 +61,7 @@ class StatementContext:
     database: str
     named_graphs: NamedGraphs
     feed: Feed
+    reports: StatementReports
     speculation: Speculation = field(default_factory=Speculation)
 
     def snapshot_reader(

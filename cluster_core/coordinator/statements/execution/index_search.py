@@ -74,6 +74,7 @@ class IndexSearch:
             raise Unavailable("this server has no snapshot for a search yet; try again")
         searcher, pin = await self._searcher(definition, point, query, keep, traffic)
         self._context.searches.metrics.searches += 1
+        self._context.reads.count_index_read(definition.id)
         skip, left = query.skip, query.limit
         with pin:
             async with aclosing(self._ranked(definition, searcher, query)) as ranked:

@@ -116,6 +116,9 @@ async def execute(
         statement.now_ms, context.random, store.digest_of, statement.integer_ids, context.database
     )
     table: Table | None = None
+    usage = store.snapshot_reader.usage = None if store.activity is None else store.activity.usage
+    if usage is not None:
+        usage.begin_attempt()
     try:
         with limiting_values(context.limits):
             table = await statement.program.run(
@@ -124,6 +127,8 @@ async def execute(
     except CypherError as error:
         raise error.locate(statement.text) from None
     finally:
+        if table is None and usage is not None:
+            usage.scanned = store.scanned
         if table is None or not table.has_more:
             store.snapshot_reader.release_memory()
     return table
@@ -145,6 +150,11 @@ async def result_of(
     is_remote = store.activity is not None and store.activity.client.protocol != "embedded"
     if (memory := table.memory if is_remote else None) is not None:
         memory.owner = Owner(memory.owner.tenant)  # ending the transaction does not free the rows
+    scanned, notifications = store.scanned, table.notifications
+    if store.warning is not None:
+        notifications, store.warning = [*notifications, store.warning], None
+    if (usage := store.snapshot_reader.usage) is not None:
+        usage.scanned, usage.rows = scanned, usage.rows + len(rows)
     return CypherResult(
         columns=table.columns,
         rows=rows,
@@ -156,10 +166,10 @@ async def result_of(
         bound=table.bound,
         memory=memory,
         size_bytes=table.size_bytes,
-        notifications=table.notifications,
+        notifications=notifications,
         plan=table.plan,
         explained_access=table.explained_access,
-        scanned=store.scanned,
+        scanned=scanned,
         elapsed_ms=(context.reads.steady_s() - begin_s) * 1000,
         consistency=store.snapshot_reader.consistency,
     )

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.deadlines import in_ms, left_ms
+from cluster_core.common.statement_usage import Usage
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
@@ -133,16 +134,17 @@ class Statements:
         access, begin_s = statement.program.access, self._context.reads.steady_s()
         if access != "read":
             _require_present(freshness, as_of)
-        activity = self._register(statement, client or ClientInfo(principal))
+        activity, usage = self._register(statement, client or ClientInfo(principal))
         attempts = RetryLoop(self._context, deadline, activity)
         try:
             with self._admission.statement(activity):
                 if access != "write":
-                    result = await self._read(statement, freshness, as_of, attempts, stream=stream)
+                    work = self._read(statement, freshness, as_of, attempts, stream=stream)
                 elif idempotency_key is None:
-                    result = await self._write(statement, None, attempts)
+                    work = self._write(statement, None, attempts)
                 else:
-                    result = await self._write_once(statement, idempotency_key, principal, attempts)
+                    work = self._write_once(statement, idempotency_key, principal, attempts)
+                result = await usage.timed(work)
         except BaseException as error:
             activity.end_statement(statement, error)
             activity.end()
@@ -160,13 +162,13 @@ class Statements:
             result = await self._notifier.annotated(statement, result)
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 
-    def _register(self, statement: Statement, client: ClientInfo) -> Activity:
+    def _register(self, statement: Statement, client: ClientInfo) -> tuple[Activity, Usage]:
         activity = self._context.activity.local.begin(client, self._context.database)
-        activity.begin_statement(statement)
+        usage = activity.begin_statement(statement)
         client.on_gone = partial(activity.terminate, "because its client stopped waiting")
         if client.is_gone:
             client.on_gone()
-        return activity
+        return activity, usage
 
     async def _read(
         self,

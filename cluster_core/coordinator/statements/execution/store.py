@@ -17,7 +17,7 @@ from collections.abc import (
 from contextlib import contextmanager
 from typing import Any, Final, cast
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, astuple
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.data_file import CacheFailed
@@ -27,6 +27,8 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deadlines import in_ms, left_ms
 from cluster_core.common.deployment import Deployment
+from cluster_core.common.statement_statistics import StatementStatistics
+from cluster_core.common.statement_usage import Usage
 from cluster_core.common.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
@@ -62,6 +64,7 @@ from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.ids import integer_id
+from cluster_core.cypher.notifications import Notification, unreachable_servers
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import (
@@ -70,6 +73,7 @@ from cluster_core.cypher.store import (
     GraphStatistics,
     Index,
     IndexQuery,
+    IndexUse,
     Links,
     Of,
     Search,
@@ -129,6 +133,9 @@ that the snapshot took, so an advance may take this many times as long, up to a 
 
 class SnapshotStore:
     """The graph as one transaction sees it. It is writable if its reader tracks reads."""
+
+    warning: Notification | None = None
+    """A notification for the next result."""
 
     def __init__(
         self,
@@ -277,6 +284,8 @@ class SnapshotStore:
             generation.file.budget.count_fallback()
             return None
         reader.read_through(view)
+        if reader.usage is not None:
+            reader.usage.has_read_cache = True
         return view
 
     def _patience(self, cost: float, point: ReadPoint, snapshot_s: float) -> tuple[float, float]:
@@ -301,6 +310,11 @@ class SnapshotStore:
     def is_sharded(self) -> bool:
         generation = self._context.columns.latest
         return generation is not None and generation.held is not None
+
+    def count_cached_lookup(self, labels: Sequence[str], name: str) -> None:
+        for index in self._context.indexes.ready_on(labels):
+            if index.property == name:
+                self._context.reads.count_index_read(index.id)
 
     def fragment_servers(self) -> FragmentClient:
         return FragmentClient(self._context, self.snapshot_reader)
@@ -457,6 +471,7 @@ class SnapshotStore:
         assert not self.changes.touched
         snapshot_reader = self._context.snapshot_reader(track_reads=True, lasting=True)
         snapshot_reader.begin(self.snapshot_reader.deadline)
+        snapshot_reader.usage = self.snapshot_reader.usage
         self._scanned_before = self.scanned
         if self._graph_catalog is not None:
             self._graph_catalog.cache.clear()
@@ -524,6 +539,21 @@ class SnapshotStore:
     async def terminate_transactions(self, ids: Sequence[str]) -> list[Termination]:
         return await self._context.activity.terminate(self.client(), ids)
 
+    @property
+    def usage(self) -> Usage | None:
+        return self.snapshot_reader.usage
+
+    async def statement_statistics(self) -> StatementStatistics:
+        self._begin_unrepeatable()
+        context = self._context
+        report = await context.reports.report(self.client(), context.database, context.indexes)
+        self.warning = unreachable_servers(report.unreachable) if report.unreachable else None
+        return report
+
+    async def reset_statement_statistics(self) -> list[str]:
+        self._begin_unrepeatable()
+        return await self._context.reports.reset(self.client(), self._context.database)
+
     def client(self) -> ClientInfo:
         return self._require_activity().client
 
@@ -541,6 +571,12 @@ class SnapshotStore:
         declared = await self._schema.declared(self.snapshot_reader.deadline)
         self._report(build_progress(declared))  # db.awaitIndexes polls this
         return declared
+
+    async def with_reads(self, indexes: Sequence[Index]) -> list[Index]:
+        since_ms, reads = astuple(await self._context.reads.index_reads.merged())
+        return [
+            index._replace(usage=IndexUse(since_ms, *reads.get(index.id, ()))) for index in indexes
+        ]
 
     async def indexes_named(self, name: str) -> list[Index]:
         return await self._schema.named(name, self.snapshot_reader.deadline)

@@ -79,6 +79,8 @@ class SuspendedStatement:
         assert store.activity is not None
         self._activity = store.activity
         self._activity.rows += len(first.rows)
+        assert self._activity.usage is not None
+        self._usage = self._activity.usage
         self._resume_reads, self._end_reads = store.snapshot_reader.suspend()
         self._running = asyncio.Lock()
         self._buffered: deque[CypherResult] = deque()
@@ -134,8 +136,7 @@ class SuspendedStatement:
         self._resume_reads(deadline)
         try:
             async with self._running, self._activity.in_time(deadline):
-                table = await self._next_table()
-                part = await result_of(self._context, self._statement, self._store, table, begin_s)
+                part, table = await self._usage.timed(self._next_part(begin_s))
         except BaseException as error:
             self._elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
             self._end(None, failure=error)
@@ -149,16 +150,18 @@ class SuspendedStatement:
             self._suspend(deadline)
         return replace(part, rest=self), table.size_bytes
 
-    async def _next_table(self) -> Table:
+    async def _next_part(self, begin_s: float) -> tuple[CypherResult, Table]:
+        self._store.snapshot_reader.usage = self._usage
         try:
             with (
                 self._store.without_keeping(),
                 limiting_values(self._context.limits),
                 owned_by(self._activity.owner()),
             ):
-                return await anext(self._tables)
+                table = await anext(self._tables)
         except CypherError as error:
             raise error.locate(self._statement.text) from None
+        return await result_of(self._context, self._statement, self._store, table, begin_s), table
 
     def _expire(self) -> None:
         detail = f"the client did not read the result within {CLIENT_WAIT_S_MAX} s"
@@ -171,7 +174,9 @@ class SuspendedStatement:
         self._ended = error or InvalidRequest("this result is closed")
         self._timer.cancel()
         self._admission.statements.release(self._activity.tenant)
+        latest, self._activity.usage = self._activity.usage, self._usage
         self._activity.end_statement(self._statement, failure or error, self._elapsed_ms)
+        self._activity.usage = latest  # the transaction may be running another statement
         self._closing = spawn(self._close_operators())
         if self.on_end is not None:
             self.on_end(self, failure is not None)

@@ -26,6 +26,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.deadlines import in_ms
+from cluster_core.common.statement_usage import Usage
 from cluster_core.common.tenants import Tenant
 from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.common.versions import VALIDATION_ROUNDS
@@ -70,6 +71,8 @@ __all__ = ["OpenTransaction"]
 
 RERUNS_MAX: Final = 8
 """A statement that changes other entities in each run goes on without their locks after so many."""
+COMMIT: Final = "COMMIT"
+"""The fingerprint of the commits of transactions that have written, in the statement statistics."""
 
 
 class OpenTransaction:
@@ -191,20 +194,22 @@ class OpenTransaction:
         """Return the result, and the store that has it."""
         store.snapshot_reader.begin(self._step())
         store.is_repeatable = True
-        self._activity.begin_statement(statement)
+        timed = self._activity.begin_statement(statement).timed
         try:
             with self._admission.statement(self._activity):
                 async with self._activity.in_time(store.snapshot_reader.deadline):
                     if self._speculated is not None:
-                        store = await self._refresh(store, self._speculated)
+                        store = await timed(self._refresh(store, self._speculated))
                     if statement.program.access == "write":
-                        result, store = await self._write(statement, store, is_first=is_first)
+                        result, store = await timed(
+                            self._write(statement, store, is_first=is_first)
+                        )
                     elif self._streams:
-                        result = await run_streaming(
-                            self._context, self._admission, statement, store
+                        result = await timed(
+                            run_streaming(self._context, self._admission, statement, store)
                         )
                     else:
-                        result = await run_once(self._context, statement, store)
+                        result = await timed(run_once(self._context, statement, store))
         except BaseException as error:
             self._activity.end_statement(statement, error)
             raise
@@ -310,10 +315,11 @@ class OpenTransaction:
     async def _run_batches(self, statement: Statement, store: SnapshotStore) -> CypherResult:
         """Each batch has a statement's timeout. That of the transaction starts again afterwards."""
         self._timers.clear(self._expire)
-        self._activity.begin_statement(statement)
+        usage = self._activity.begin_statement(statement)
         try:
             with self._admission.statement(self._activity):
-                result = await Batches(self._context, self._step_ms, self._activity).run(statement)
+                batches = Batches(self._context, self._step_ms, self._activity)
+                result = await usage.timed(batches.run(statement))
         except BaseException as error:
             self._activity.end_statement(statement, error)
             raise
@@ -331,12 +337,23 @@ class OpenTransaction:
     async def commit(self) -> Timestamp:
         store, history = self._require_open(), self._history
         self._close()  # the transaction ends whatever the outcome
+        steady_s, latest = self._context.reads.steady_s, self._activity.usage
+        usage, began_s, has_failed = None, 0.0, True
         try:
-            return await self._commit(store, history)
+            if not store.changes.touched:
+                return self._read_at(store)
+            assert latest is not None
+            usage, began_s = Usage(COMMIT, latest.now_ms, steady_s), steady_s()
+            timestamp = await usage.timed(self._commit(store, history, usage))
         except Conflict as error:
             await self._prepare_retry(error)
             raise
+        else:
+            has_failed = False
+            return timestamp
         finally:
+            if usage is not None:
+                self._activity.record(usage, steady_s() - began_s, has_failed=has_failed)
             self._locks.release()
             store.account.close()
             self._activity.end()
@@ -346,9 +363,10 @@ class OpenTransaction:
             deadline = in_ms(self._context.limits.timeout_ms)
             await undo_additions(self._context.named_graphs, self._activity, deadline)
 
-    async def _commit(self, store: SnapshotStore, history: History | None) -> Timestamp:
-        if not store.changes.touched:
-            return self._read_at(store)
+    async def _commit(
+        self, store: SnapshotStore, history: History | None, usage: Usage
+    ) -> Timestamp:
+        usage.attempts = 1
         attempts = RetryLoop(self._context, self._step(), self._activity)
         store.snapshot_reader.begin(attempts.deadline)  # a write set may look up unique keys
         if self._speculated is not None:
@@ -371,13 +389,14 @@ class OpenTransaction:
                 self._locks.release()
                 await attempts.pause(error)
             return await attempts.until_done(
-                self._replay_store, partial(history.replay, self._context), end
+                partial(self._replay_store, usage), partial(history.replay, self._context), end
             )
 
     def _read_at(self, store: SnapshotStore) -> Timestamp:
         return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
 
-    def _replay_store(self) -> SnapshotStore:
+    def _replay_store(self, usage: Usage) -> SnapshotStore:
+        usage.attempts += 1
         return SnapshotStore(
             self._context, self._context.snapshot_reader(track_reads=True), self._origin
         )

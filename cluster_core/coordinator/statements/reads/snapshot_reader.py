@@ -16,6 +16,7 @@ from cluster_core.columns.read_log import ReadLog
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.statement_usage import ScanTally, Usage
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
 from cluster_core.common.versions import OWNER_RECORDS, PAIR_LOOKUPS
@@ -24,6 +25,7 @@ from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.reads.cached_owners import cached_owners
 from cluster_core.coordinator.statements.reads.cached_reads import track_log
+from cluster_core.coordinator.statements.reads.index_candidates import ENTRIES_PER_MATCH, tally_for
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
 from cluster_core.cypher.sizes import property_text_bytes
@@ -132,6 +134,8 @@ class SnapshotReader:
     """The lowest acceptable timestamp of a strong snapshot. A write that is proposed but not yet
     acknowledged may be above one.
     """
+    usage: Usage | None = None
+    """The counters of the current statement, unless it is a replay."""
     _speculation: tuple[Snapshot, LimitConfig] | None = None
 
     def __init__(
@@ -324,7 +328,10 @@ class SnapshotReader:
         else:
             label = next(iter(search.labels), None)
             query = FindEdges(label=label, where=where, order_by=order_by, limit=limit)
-        async for page in scans.stream(query, gather, PAGE_MAX):
+        stream = scans.stream(query, gather, PAGE_MAX)
+        tally = self._tally_for(search)
+        while (page := await _examining(anext(stream, None), gather, tally)) is not None:
+            tally.with_index += ENTRIES_PER_MATCH * len(page)
             self._require_whole(gather)
             yield page if holds is None else [one for one in page if holds(one.properties)]
         if gather.bound is not None:
@@ -338,11 +345,19 @@ class SnapshotReader:
         else:
             label = next(iter(search.labels), None)
             query = Count(of="edges", label=label, where=search.where, group_by=group_by)
-        answer = await scans.count(query, gather)
+        tally = self._tally_for(search)
+        answer = await _examining(scans.count(query, gather), gather, tally)
+        rows = cast("list[CountRow]", answer.rows)
+        tally.with_index += ENTRIES_PER_MATCH * sum(row.count for row in rows)
         self._require_whole(gather, answer.bound)
-        return cast("list[CountRow]", answer.rows)
+        return rows
 
-    async def _searching(self, search: Search) -> ScatterGather:
+    def _tally_for(self, search: Search) -> ScanTally:
+        """A speculative attempt gives up a long scan, and the next may read the column cache."""
+        usage = None if self.is_speculative else self.usage
+        return (usage and tally_for(search, usage)) or ScanTally()
+
+    async def _searching(self, search: Search) -> _StatementGather:
         if self.read_tracker is not None:
             self.read_tracker.search(KINDS[search.of], search.labels, search.where)
         return await self._reading()
@@ -361,6 +376,7 @@ class SnapshotReader:
     ) -> list[Vertex]:
         """Return the vertices that have one of these values in a unique index."""
         gather = await self._reading()
+        self._reads.count_index_read(index.id)
         sought = list(dict.fromkeys(filter(None, map(partial(unique_key, index.id), wanted))))
         known: dict[EntityId, Stored] = {}
         found: Sequence[Digest | None]
@@ -515,6 +531,15 @@ class SnapshotReader:
         found = await edges_between(gather, pairs, label, batched=batched)
         self._require_whole(gather)
         return found
+
+
+async def _examining(read: Awaitable[R], gather: _StatementGather, tally: ScanTally) -> R:
+    """Await a step of a scan, and count the entries that it examines, even if it fails."""
+    before = gather.scanned_earlier + gather.scanned
+    try:
+        return await read
+    finally:
+        tally.examined += gather.scanned_earlier + gather.scanned - before
 
 
 def _is_edge(stored: Stored, digest: Digest) -> bool:

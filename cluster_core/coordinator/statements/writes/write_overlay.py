@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, cast
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
+from cluster_core.coordinator.statements.reads.index_candidates import RECORDS_PER_SEEK
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.statements.writes.change_index import labels_of
@@ -67,8 +68,6 @@ KEYS_PER_PAGE: Final = 200
 """Unique keys per page of a scan. So many of the largest records can be loaded together."""
 UNIQUE_KEYS_MAX: Final = 10_000
 """A search that lists more combinations of values scans the label instead."""
-RECORDS_PER_SEEK: Final = 50
-"""An index lookup in 64 partitions takes as long as reading this many records."""
 CACHED_SCANS_MAX: Final = 32
 """So many recent scans of at most one page are cached, for subqueries that repeat them."""
 _CLASSES: Final[dict[Of, type[Element]]] = {"nodes": Node, "edges": Relationship}

@@ -151,6 +151,11 @@ class CachedScan(BatchStage):
         view = self.run.graph
         return await view.usable_index(self.table, self.spec.labels, name, self.partitions)
 
+    def count_lookup(self, name: str) -> None:
+        self.run.value_lookups += 1
+        if name in self.indexed:
+            self.run.store.count_cached_lookup(self.spec.labels, name)
+
     async def accept(self, batch: Batch) -> Batches:
         for part in batch.slices(1 if self.row_by_row else len(batch)):
             search, is_exact = await self.spec.search(self.run, part.slice(0, 2).rows())
@@ -286,6 +291,7 @@ class CachedScan(BatchStage):
     ) -> Iterator[Array] | None:
         view = self.run.graph
         if lookup is not None and (index := await self.index(lookup[0])):
+            self.count_lookup(lookup[0])
             return self.listed(_equal_to(view, self.table, index, lookup[1], self.sizes))
         for name in self.indexed:
             bounds = _range_of(comparisons, name)
@@ -294,6 +300,7 @@ class CachedScan(BatchStage):
                 low, high = np.array(bounds[:1]), np.array(bounds[1:])
                 count = sum(int(it.ranges(low, high)[1][0]) for it in parts)
                 if _RANGE_SHARE * count <= sum(len(it.keys) for it in parts):
+                    self.count_lookup(name)
                     return self.listed(view.lookup(self.table, parts, low, high, self.sizes))
         return None
 
@@ -337,6 +344,7 @@ class OrderedCachedScan(CachedScan):
                 for unsorted in self.product(rows, numbers):
                     yield unsorted
             return
+        self.count_lookup(name)
         unordered = [index.tail.numbers.items]
         keys, items = index.base.numbers
         if (bounds := _range_of(comparisons, name)) is None:
@@ -449,6 +457,8 @@ class CachedSeek(CompositeAccess):
                         yield output
                 continue
             (owners, keys), rows = keyed, part.columnar()
+            self.run.value_lookups += 1
+            self.run.store.count_cached_lookup(self.labels, self.name)
             if view.reads.is_logging:
                 where = _among(self.name, keys)
                 view.reads.search(self.of == "nodes", self.labels, where, len(keys))

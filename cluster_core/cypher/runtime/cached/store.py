@@ -11,6 +11,7 @@ import numpy as np
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.traversal import SIDES, Traversal
 from cluster_core.columns.view import GraphView
+from cluster_core.common.statement_usage import Usage
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.runtime.vectors import Relationships
@@ -106,6 +107,10 @@ class CachedStore:
     def runs_batches(self) -> bool:
         return self.uncached.runs_batches
 
+    @property
+    def usage(self) -> Usage | None:
+        return self.uncached.usage
+
     scan = _forwarded(Store.scan)
     count = _forwarded(Store.count)
     count_by_label = _forwarded(Store.count_by_label)
@@ -124,6 +129,7 @@ class CachedStore:
     wants_cached_prefix = _forwarded(Store.wants_cached_prefix)
     cache_statistics = _forwarded(Store.cache_statistics)
     columns = _forwarded(Store.columns)
+    count_cached_lookup = _forwarded(Store.count_cached_lookup)
     fragment_servers = _forwarded(Store.fragment_servers)
     intern = _forwarded(Store.intern)
 
@@ -140,6 +146,7 @@ class CachedStore:
     batch_counters = _forwarded(Store.batch_counters)
 
     indexes = _forwarded(Store.indexes)
+    with_reads = _forwarded(Store.with_reads)
     indexes_named = _forwarded(Store.indexes_named)
     create_index = _forwarded(Store.create_index)
     drop_index = _forwarded(Store.drop_index)
@@ -160,3 +167,5 @@ class CachedStore:
     authorize = _forwarded(Store.authorize)
     running_transactions = _forwarded(Store.running_transactions)
     terminate_transactions = _forwarded(Store.terminate_transactions)
+    statement_statistics = _forwarded(Store.statement_statistics)
+    reset_statement_statistics = _forwarded(Store.reset_statement_statistics)

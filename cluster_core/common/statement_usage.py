@@ -1,0 +1,105 @@
+"""Statement usage: what one run of a statement costs, for the statement statistics."""
+
+from __future__ import annotations
+
+import re
+import types
+from collections.abc import Callable, Coroutine, Generator
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, TypeVar
+
+__all__ = ["IndexCandidate", "ScanTally", "Usage"]
+
+T = TypeVar("T")
+
+CANDIDATES_MAX: Final = 8
+"""The index candidates of one statement. Dynamic labels can make any number."""
+
+_PLAIN_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+
+
+class IndexCandidate(NamedTuple):
+    """The range index that would serve a scan.
+
+    >>> IndexCandidate(False, "Film title", ("year",), "gross").command
+    'CREATE INDEX IF NOT EXISTS FOR (n:`Film title`) ON (n.year, n.gross)'
+    """
+
+    for_relationships: bool
+    label: str
+    equal: tuple[str, ...]
+    """The properties that the scan compares by ``=`` or ``IN``, sorted."""
+    ranged: str | None
+    """A property that it bounds by a range or a prefix."""
+
+    @property
+    def properties(self) -> tuple[str, ...]:
+        return self.equal if self.ranged is None else (*self.equal, self.ranged)
+
+    @property
+    def command(self) -> str:
+        variable, label = "r" if self.for_relationships else "n", _quoted(self.label)
+        pattern = f"()-[r:{label}]-()" if self.for_relationships else f"(n:{label})"
+        properties = ", ".join(f"{variable}.{_quoted(name)}" for name in self.properties)
+        return f"CREATE INDEX IF NOT EXISTS FOR {pattern} ON ({properties})"
+
+
+def _quoted(name: str) -> str:
+    return name if _PLAIN_NAME.fullmatch(name) else f"`{name.replace('`', '``')}`"
+
+
+@dataclass(slots=True)
+class ScanTally:
+    """The stored entries that scans have examined, and the cost of the same work with an index."""
+
+    examined: int = 0
+    with_index: int = 0
+
+
+class Usage:
+    """The counters of one run of a statement, over all its attempts."""
+
+    attempts = 0
+    scanned = 0
+    """The entries that the current attempt has read."""
+    scanned_earlier = 0
+    rows = 0
+    running_s = 0.0
+    """The time in which its own task has run. It has waited for the rest of its time."""
+    plan = b""
+    """The encoded plan of the current attempt, without values."""
+    has_read_cache = False
+
+    def __init__(self, fingerprint: str, now_ms: int, steady_s: Callable[[], float]) -> None:
+        self.fingerprint: Final = fingerprint
+        self.now_ms: Final = now_ms
+        self.scans: Final[dict[IndexCandidate, ScanTally]] = {}
+        self._steady_s = steady_s
+
+    def begin_attempt(self) -> None:
+        self.attempts += 1
+        self.scanned_earlier += self.scanned
+        self.scanned = self.rows = 0
+
+    def tally_of(self, candidate: IndexCandidate) -> ScanTally | None:
+        if candidate not in self.scans and len(self.scans) < CANDIDATES_MAX:
+            self.scans[candidate] = ScanTally()
+        return self.scans.get(candidate)
+
+    @types.coroutine
+    def timed(self, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+        """Await ``work``, and add the time between its suspensions to :attr:`running_s`."""
+        steady_s, error = self._steady_s, None
+        while True:
+            resumed_s = steady_s()
+            try:
+                awaited = work.send(None) if error is None else work.throw(error)
+            except StopIteration as end:
+                return end.value  # type: ignore[no-any-return]
+            finally:
+                self.running_s += steady_s() - resumed_s
+                error = None  # its traceback refers to this frame
+            try:
+                yield awaited
+            except BaseException as thrown:
+                error = thrown

@@ -1,0 +1,62 @@
+"""Procedures for the statement statistics."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from operator import attrgetter
+from typing import Final
+
+from cluster_core.common.statement_statistics import StatementSummary
+from cluster_core.cypher.procedures.signatures import Procedure, Records
+from cluster_core.cypher.store import Services
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+_COLUMNS: Final[dict[str, tuple[Kind, Callable[[StatementSummary], Datum]]]] = {
+    "statement": (Kind.STRING, attrgetter("statement")),
+    "calls": (Kind.INTEGER, attrgetter("calls")),
+    "totalMs": (Kind.FLOAT, attrgetter("total_ms")),
+    "meanMs": (Kind.FLOAT, attrgetter("mean_ms")),
+    "p99Ms": (Kind.FLOAT, attrgetter("p99_ms")),
+    "waitMs": (Kind.FLOAT, attrgetter("wait_ms")),
+    "rowsRead": (Kind.INTEGER, attrgetter("rows_read")),
+    "rowsReturned": (Kind.INTEGER, attrgetter("rows_returned")),
+    "retries": (Kind.INTEGER, attrgetter("retries")),
+    "errors": (Kind.INTEGER, attrgetter("errors")),
+    "lastRunAt": (Kind.STRING, attrgetter("last_run_at")),
+    "advice": (Kind.LIST, attrgetter("advice")),
+    "plan": (Kind.MAP, attrgetter("plan")),
+}
+
+
+async def _statements(store: Services) -> Records:
+    report = await store.statement_statistics()
+    return (
+        [*(value_of(summary) for _, value_of in _COLUMNS.values()), list(report.unreachable)]
+        for summary in report.statements
+    )
+
+
+async def _reset(store: Services) -> Records:
+    return [[await store.reset_statement_statistics()]]
+
+
+TABLE: Final = (
+    Procedure(
+        "kotoba.statements",
+        {},
+        {name: kind for name, (kind, _) in _COLUMNS.items()} | {"unreachable": Kind.LIST},
+        _statements,
+        "Lists the database's statements by total time, with the indexes that they lack.",
+        privilege="access",
+    ),
+    Procedure(
+        "kotoba.resetStatements",
+        {},
+        {"unreachable": Kind.LIST},
+        _reset,
+        "Resets the figures of kotoba.statements on all servers that answer.",
+        privilege="access",
+    ),
+)
