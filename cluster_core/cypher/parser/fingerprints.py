@@ -20,8 +20,10 @@ _READ_MAX: Final = 4 * CHARACTERS_MAX
 
 _STRING: Final = r"""'(?:[^'\\]++|\\.)*+'|"(?:[^"\\]++|\\.)*+" """
 _NUMBER: Final = r"(?<![\w$])(?:\d\w*+(?:\.\d\w*+)?|(?<!\.)\.\d\w*+)(?:(?<=[eE])[-+]\d++)?"
+_BOUNDS: Final = r"\*\d{0,3}\.\.\d{0,3}(?=\s*+(?:\{|\]\s*+-\s*+[>(]))"
+"""The length of a relationship pattern. What follows tells it from a slice, ``list[a*1..2]``."""
 _VALUES: Final = rf"""
-    (?P<bounds>\*\d{{0,3}}\.\.\d{{0,3}}(?!\d)) | (?P<gap>(?:\s++|//[^\n]*+|/\*.*?(?:\*/|\Z))+)
+    (?P<bounds>{_BOUNDS}) | (?P<gap>(?:\s++|//[^\n]*+|/\*.*?(?:\*/|\Z))+)
   | (?P<string>{_STRING}) | ['"].* | {_NUMBER} | (?<![\w$.])(?i:true|false)\b"""
 _IN_STATEMENT: Final = re.compile(rf"(?P<name>`[^`]*+`) | {_VALUES}", re.VERBOSE | re.DOTALL)
 _IN_PLAN: Final = re.compile(_VALUES, re.VERBOSE | re.DOTALL)

@@ -103,6 +103,11 @@ def test_a_fingerprint_hides_any_string(seed):
         assert fingerprint_of(text) == "RETURN `a'b` + ? + ?", text
 
 
+def test_a_fingerprint_keeps_the_length_of_a_pattern_but_not_the_bounds_of_a_slice():
+    pattern = "MATCH (a)-[*1..3]->()<-[:R*..4]-()-[*2.. {b: $b}]-()"
+    assert fingerprint_of(f"{pattern} RETURN $l[a.n*907..908]") == f"{pattern} RETURN $l[a.n*?..?]"
+
+
 async def test_a_client_sees_and_resets_only_its_own_statements(cluster):
     for name in ("ann", "bob"):
         await cluster.execute_cypher(f"RETURN 1 AS {name}", client=user(name))
