@@ -538,8 +538,7 @@ class Database:
         """End the transactions and subscriptions of a dropped database, and refuse its groups."""
         self.stop_tasks()
         self.router.disconnect()
-        self._server.activity.local.terminate_all(self.name, "because its database was dropped")
-        self._server.activity.local.statements.reset(self.name)
+        self._server.activity.local.drop_database(self.name)
         self.bus.close(NotFound(f"the database `{self.name}` was dropped"))
 
     async def close(self) -> None:

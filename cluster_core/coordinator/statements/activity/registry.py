@@ -100,10 +100,13 @@ class ActivityRegistry:
         self.running[activity.number] = activity
         return activity
 
-    def terminate_all(self, database: str, reason: str) -> None:
+    def drop_database(self, database: str) -> None:
+        """Terminate its transactions, and leave no statistics to a later database of its name."""
+        self.statements.reset(database)
         for activity in list(self.running.values()):
             if activity.database == database:
-                activity.terminate(reason)
+                activity.is_counted = False
+                activity.terminate("because its database was dropped")
 
     def terminate_for_shutdown(self) -> None:
         for activity in list(self.running.values()):
@@ -155,6 +158,7 @@ class Activity:
     ) -> None:
         self.client: Final = client
         self.database: Final = database
+        self.is_counted = database != SYSTEM_DATABASE  # nobody can read those statistics
         self.tenant: Final = Tenant(database, client.username)
         self.number: Final = next(registry.numbers)
         self._registry = registry
@@ -230,8 +234,8 @@ class Activity:
             self._statement, self.details = None, ""
 
     def record(self, usage: Usage, elapsed_s: float, *, has_failed: bool) -> None:
-        """Add a run to the statement statistics. Those of ``system`` have no reader."""
-        if self.database != SYSTEM_DATABASE:
+        """Add a run to the statement statistics."""
+        if self.is_counted:
             self._registry.statements.record(
                 self.database, self.client.key_id, usage, elapsed_s, has_failed=has_failed
             )

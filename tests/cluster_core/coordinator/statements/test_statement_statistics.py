@@ -14,6 +14,7 @@ from cluster_core.common.statement_usage import Usage
 from cluster_core.coordinator.statements.activity import statistics
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.fingerprints import fingerprint_of
+from cluster_core.errors import Terminated
 from cluster_core.server.diagnostics import statements as rule
 from tests.cluster_core.cypher.town import NO_CACHE, plan_of, resample, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -126,6 +127,18 @@ async def test_a_new_database_does_not_inherit_the_statements_of_its_name(cluste
     await rows_of(cluster.database("shop"), "RETURN 1")
     assert (len(await summaries(cluster.database("shop"))), await summaries(cluster)) == (1, {})
     await cluster.drop_database("shop")
+    await cluster.create_database("shop")
+    assert await summaries(cluster.database("shop")) == {}
+
+
+async def test_a_statement_that_a_drop_terminates_is_not_counted(cluster):
+    await cluster.create_database("shop")
+    running = asyncio.create_task(rows_of(cluster.database("shop"), "CALL apoc.util.sleep(60000)"))
+    while not cluster.node.activity.local.running:  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    await cluster.drop_database("shop")
+    with pytest.raises(Terminated):
+        await running
     await cluster.create_database("shop")
     assert await summaries(cluster.database("shop")) == {}
 
