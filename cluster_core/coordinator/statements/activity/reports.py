@@ -211,10 +211,8 @@ def _is_declared(candidate: IndexCandidate, indexes: IndexTable) -> bool:
             continue
         if index.unique:
             is_keyed = not (index.for_relationships or candidate.for_relationships)
-            if (is_keyed and set(names) <= set(candidate.equal)) or (
-                index.for_relationships == candidate.for_relationships and {*names} == {*wanted}
-            ):
-                return True  # a range index on the properties of a constraint would be refused
+            if is_keyed and set(names) <= set(candidate.equal):
+                return True  # a constraint serves only equalities, and only on nodes
         elif not has_rule(index) and set(names[: len(wanted)]) == set(wanted):
             return True
     return False

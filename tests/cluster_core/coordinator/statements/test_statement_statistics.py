@@ -252,6 +252,31 @@ async def test_no_index_is_advised_that_would_not_help(titles, statement):
     assert await commands(titles) == []
 
 
+@pytest.mark.parametrize(
+    ("constraint", "statement"),
+    [
+        ("(t:Title) REQUIRE t.rank IS UNIQUE", "MATCH (t:Title) WHERE t.rank < 3 RETURN t"),
+        (
+            "(t:Title) REQUIRE (t.year, t.rank) IS NODE KEY",
+            "MATCH (t:Title {year: 1}) WHERE t.rank < 9 RETURN t",
+        ),
+        ("()-[r:OF]-() REQUIRE r.code IS UNIQUE", "MATCH ()-[r:OF {code: 3}]->() RETURN r"),
+    ],
+)
+async def test_an_index_is_advised_for_what_a_constraint_cannot_serve(
+    titles, constraint, statement
+):
+    await rows_of(titles, f"CREATE CONSTRAINT FOR {constraint}")
+    await rows_of(titles, statement)
+    before = (await summaries(titles))[fingerprint_of(statement)]
+    (command,) = before.advice
+    for text in (command, "CALL db.awaitIndexes()", statement):
+        await rows_of(titles, text)
+    after = (await summaries(titles))[before.statement]
+    assert after.advice == []
+    assert 10 * (after.rows_read - before.rows_read) < before.rows_read
+
+
 async def test_the_advice_quotes_its_names(titles):
     label, key = "`a``b) //`", "`the key`"
     await rows_of(titles, f"MATCH (t:Title) SET t:{label}, t.{key} = t.rank")
