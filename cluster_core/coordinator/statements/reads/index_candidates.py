@@ -30,7 +30,7 @@ def tally_for(search: Search, usage: Usage) -> ScanTally | None:
     if search.where is None or not search.labels:
         return None
     values: dict[str, int] = {}
-    ranged = None
+    ranged, narrowed = None, set[str]()
     for comparison in _conjuncts(search.where):
         name, value = comparison.property, comparison.value
         if len(name) > _NAME_CHARACTERS_MAX:
@@ -39,7 +39,11 @@ def tally_for(search: Search, usage: Usage) -> ScanTally | None:
             values[name] = len(value) if comparison.op == "in" and isinstance(value, list) else 1
         elif comparison.op in _RANGES:
             ranged = ranged or name
-    if not (values or ranged):
+            narrowed.add(name)
+        elif comparison.op == "contains":
+            narrowed.add(name)
+    # A range may hold every element. The matches do not tell which of two conditions is selective.
+    if not values and (ranged is None or len(narrowed) > 1):
         return None
     equal, label = tuple(sorted(values)), search.labels[0]
     ranged = None if ranged in values else ranged

@@ -241,6 +241,8 @@ async def test_the_advice_cuts_the_rows_read_tenfold_and_then_disappears(titles,
     [
         "MATCH (t:Title) WHERE t.rank > 4 RETURN count(t.title)",
         "MATCH (t:Title) WHERE t.title CONTAINS '77' RETURN t",
+        "MATCH (t:Title) WHERE t.rank > 0 AND t.title CONTAINS '599' RETURN t",
+        "MATCH (t:Title) WHERE t.year >= 0 AND t.rank < 5 RETURN t",
         "MATCH (t {title: 't7'}) RETURN t",
         "MATCH (t:Title {year: 1}) RETURN t LIMIT 1",
         "MERGE (t:Absent {title: 't7'})",
