@@ -16,7 +16,7 @@ statements_app = typer.Typer()
 @statements_app.callback(invoke_without_command=True)
 def _statements(
     context: typer.Context,
-    limit: Annotated[int, typer.Option(min=1, max=100_000, help="Statements to show.")] = 10,
+    limit: Annotated[int, typer.Option(min=1, max=10_000, help="Statements to show.")] = 10,
     as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
 ) -> None:
     """Show the costliest statements, and missing indexes.

@@ -16,7 +16,7 @@ __all__ = ["StatementParameters", "StatementStatistics", "StatementsReset"]
 
 
 class StatementParameters(NoParameters):
-    limit: Annotated[int, Field(ge=1, le=100_000, description="The most statements to list.")] = 500
+    limit: Annotated[int, Field(ge=1, le=10_000, description="The most statements to list.")] = 500
 
 
 @derived_from(reports.StatementSummary)

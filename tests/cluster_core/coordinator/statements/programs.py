@@ -28,6 +28,7 @@ class _Function:
     in_transactions: bool
     reads_files: bool = False
     requirements = Requirements()
+    fingerprint = "function"
 
     @property
     def may_batch(self) -> bool:
