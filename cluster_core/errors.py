@@ -101,6 +101,22 @@ __all__ = [
 ]
 
 
+class _Signal:
+    """A flag of the commit protocol on an error. It travels among the fields, as ``key``."""
+
+    def __init__(self, key: str) -> None:
+        self._key = key
+
+    def __get__(self, error: KotobaError, owner: type) -> bool:
+        return bool(error.extra.get(self._key))
+
+    def __set__(self, error: KotobaError, is_set: bool) -> None:
+        if is_set:
+            error.extra[self._key] = True
+        else:
+            error.extra.pop(self._key, None)
+
+
 class KotobaError(Exception):
     """Base class. ``code`` is the stable API name, ``status`` the HTTP status and ``title`` the
     heading of the problem document.
@@ -126,6 +142,9 @@ class KotobaError(Exception):
 
 class RequestError(KotobaError):
     """The caller must change the request."""
+
+    is_in_doubt = _Signal("unsure")
+    """An earlier attempt got no response, and may still take effect. No client sees this flag."""
 
 
 class InvalidRequest(RequestError):
@@ -304,6 +323,13 @@ class Conflict(RetryError):
     status = 409
     title = "Conflict with another transaction"
 
+    may_wait = _Signal("may_wait")
+    """The transaction is older than the intent that it met, and may wait for it (wait-die)."""
+    is_locked = _Signal("is_locked")
+    """Another transaction holds an advisory lock that this one has tried."""
+    met_earlier_attempt = _Signal("met_earlier_attempt")
+    """An edge of a refused bundle is locked, perhaps by an earlier attempt of the same request."""
+
 
 class StorageFull(RetryError):
     code = "storage_full"
@@ -357,12 +383,15 @@ class KeyMoved(RequestError):
 
 
 class Outdated(RequestError):
-    """Internal: a statement's read set failed validation, and nothing was written. ``wide`` asks
-    for a coarser read set.
-    """
+    """Internal: a statement's read set failed validation, and nothing was written."""
 
     code = "outdated"
     status = 409
+
+    needs_wider_reads = _Signal("wide")
+    """The read set has too many edges to validate, and a coarser one may pass."""
+    has_other_indexes = _Signal("other_indexes")
+    """The leader maintains other indexes than the write set assumes."""
 
 
 class RefusedBefore(RequestError):

@@ -139,7 +139,7 @@ class Transaction:
         """
         if isinstance(error, Conflict | RequestError):
             self.holding.discard(group)
-            self.met_earlier_attempt |= bool(error.extra.get("met_earlier_attempt"))
+            self.met_earlier_attempt |= isinstance(error, Conflict) and error.met_earlier_attempt
         else:
             self.late += (group,)
         self.fail(error)

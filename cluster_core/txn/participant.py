@@ -391,11 +391,9 @@ class Participant:
                 except LocksHeld as held:
                     round_.waiting[position] = evaluation.locks.released(held.entity)
                 except PartsRefused as refused:
-                    why = Conflict(
-                        "some edges of this bundle must be executed individually",
-                        met_earlier_attempt=refused.met_earlier_attempt,
-                    ).fields()
-                    round_.answers[position] = Prepared(0, why, refused=refused.operations)
+                    why = Conflict("some edges of this bundle must be executed individually")
+                    why.met_earlier_attempt = refused.met_earlier_attempt
+                    round_.answers[position] = Prepared(0, why.fields(), refused=refused.operations)
                 except KotobaError as error:
                     failed[position] = error
             if draft:

@@ -162,7 +162,9 @@ def _has_newer_list(evaluation: Evaluation, read_set: ReadSet, walked: Iterator[
             if keys.split_version(key)[1] > read_set.since:
                 return True
             if next(walked) >= WALKED_MAX:
-                raise Outdated("the statement read too many edges to validate", wide=True)
+                error = Outdated("the statement read too many edges to validate")
+                error.needs_wider_reads = True
+                raise error
     return False
 
 

@@ -308,13 +308,14 @@ class TwoPhaseCommit:
                 )
                 return
             except KotobaError as error:
-                if error.extra.get("wide"):
+                if isinstance(error, Outdated) and error.needs_wider_reads:
                     transaction.again = transaction.needs_locks = True
                     return
                 if isinstance(error, NoLeader):
                     for group, _ in read_sets:
                         self._router.forget(group)
-                if not (error.extra.get("may_wait") and left_ms(patience) > 1000 * REVALIDATE_S):
+                may_wait = isinstance(error, Conflict) and error.may_wait
+                if not (may_wait and left_ms(patience) > 1000 * REVALIDATE_S):
                     transaction.fail(error)
                     return
             lose_priority()

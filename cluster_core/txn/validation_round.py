@@ -233,7 +233,9 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
     def _lock(self, check: _Check) -> None:
         for group, key in check.locks:
             if not self._router.leading(group)[1].writers.try_lock(key, check.owner):
-                raise Conflict("another transaction is changing this entity", is_locked=True)
+                error = Conflict("another transaction is changing this entity")
+                error.is_locked = True
+                raise error
 
     def _validate(
         self, groups: list[GroupId], read_set: ReadSet, check: _Check, walked: Iterator[int] | None
@@ -249,10 +251,9 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
                     evaluation, read_set, self._limits, is_unlocked=True, walked=walked
                 )
             if evaluation.is_writing and (intent := conflicting_writer(evaluation, read_set)):
-                raise Conflict(
-                    "another transaction holds a conflicting lock; try again",
-                    may_wait=check.priority < (intent.begin, intent.transaction),
-                )
+                error = Conflict("another transaction holds a conflicting lock; try again")
+                error.may_wait = check.priority < (intent.begin, intent.transaction)
+                raise error
 
 
 def _groups(validation: _Validation) -> Iterable[tuple[GroupId, NodeId]]:

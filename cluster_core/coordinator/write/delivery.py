@@ -122,9 +122,9 @@ class Delivery:
     ) -> TransactionResult:
         """Execute a transaction at its home's leader, retrying if it cannot run twice.
 
-        If an earlier attempt may still execute once its obstacle is gone, that error carries
-        ``unsure``. So does any RequestError of a statement. It waits for a leader no longer than
-        ``outage_s``, so that a late deadline does not delay the report of an outage.
+        If an earlier attempt may still execute once its obstacle is gone, that error has
+        ``is_in_doubt``. So has any RequestError of a statement. It waits for a leader no longer
+        than ``outage_s``, so that a late deadline does not delay the report of an outage.
         """
         group, unsure = group_of(item.partition), False
         while True:
@@ -147,7 +147,7 @@ class Delivery:
                 raise (unknown() if unsure else error) from error
             except RequestError as error:
                 if unsure and (isinstance(error, OBSTACLES) or item.answer):
-                    error.extra["unsure"] = True
+                    error.is_in_doubt = True
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
 

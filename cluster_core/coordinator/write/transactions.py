@@ -139,7 +139,7 @@ class Transactions:
                 with _in_doubt_if(unsure):
                     result = await self._delivery.transaction(item, deadline)
             except RequestError as error:
-                unsure = error.extra.pop("unsure", False) or unsure
+                unsure, error.is_in_doubt = unsure or error.is_in_doubt, False
                 is_late = asyncio.get_running_loop().time() >= deadline
                 if isinstance(error, NameTaken) and not is_late:
                     taken[error.extra["index"]] += 1

@@ -49,7 +49,7 @@ class LeaderView(View, Protocol):
 def evaluate_write_set(part: WriteSet, view: LeaderView) -> tuple[Writes, list[Change]]:
     """Return all writes and changes of ``part``.
 
-    Raises NameTaken, AlreadyExists, ConstraintViolated or Outdated. With ``other_indexes``,
+    Raises NameTaken, AlreadyExists, ConstraintViolated or Outdated. With ``has_other_indexes``,
     Outdated means that the statement's result may stand, but its operations must be decomposed by
     the leaders.
     """
@@ -69,7 +69,9 @@ def evaluate_write_set(part: WriteSet, view: LeaderView) -> tuple[Writes, list[C
 def _require_same_indexes(part: WriteSet, view: LeaderView) -> None:
     for label, assumed in part.indexes.items():
         if assumed != index_ids(label, view.indexes, view.unique_indexes, view.edge_indexes):
-            raise Outdated("an index is being created or dropped", other_indexes=True)
+            error = Outdated("an index is being created or dropped")
+            error.has_other_indexes = True
+            raise error
 
 
 def _require_unchanged(part: WriteSet, view: LeaderView) -> None:

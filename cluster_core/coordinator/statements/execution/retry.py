@@ -328,13 +328,15 @@ class RetryLoop:
                 raise
             except RequestError as error:
                 self._outdated += isinstance(error, Outdated)
-                self._is_in_doubt |= error.extra.pop("unsure", False)
+                self._is_in_doubt, error.is_in_doubt = self._is_in_doubt or error.is_in_doubt, False
                 self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
                 if isinstance(error, AlreadyExists):
                     name_duplicate(error, store.changes.touched.values())
-                has_long_lists = error.extra.get("wide", False)
-                if error.extra.get("other_indexes"):
+                if not isinstance(error, Outdated):
+                    raise
+                has_long_lists = error.needs_wider_reads
+                if error.has_other_indexes:
                     if not store.snapshot_reader.is_lasting and any(store.cids.unread_deletions()):
                         raise  # loading them could restart the statement, so run it again
                     item = await as_operations(store)

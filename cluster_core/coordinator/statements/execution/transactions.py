@@ -273,7 +273,7 @@ class OpenTransaction:
         except Terminated:
             raise
         except (KotobaError, ReadAgain) as error:
-            is_contended = isinstance(error, Conflict) and "is_locked" in error.extra
+            is_contended = isinstance(error, Conflict) and error.is_locked
             if isinstance(error, Conflict | Outdated):
                 await self._locks.queue(reader.deadline)
         if not is_contended:  # otherwise this run has found the locks to wait for
