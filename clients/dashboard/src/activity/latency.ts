@@ -1,4 +1,4 @@
-/** The p99 latency of graph requests on this server, computed from its Prometheus histogram. */
+/** The p99 latency of HTTP and Bolt graph requests on this server, from its Prometheus histogram. */
 
 import { signal } from "@preact/signals";
 import { Forbidden, KotobaError } from "kotoba-client";
@@ -8,13 +8,15 @@ import { cluster, refusal } from "../cluster/live.js";
 export const EVERY_S = 5;
 const SHOWN = 60;
 const QUANTILE = 0.99;
-const GRAPH = /^\/v1\/(operations|transactions|query|nodes|edges|cypher$)/;
+const GRAPH = /^bolt$|^\/v1\/(operations|transactions|query|nodes|edges|cypher$)/;
 const BUCKET =
   /^kotoba_http_request_duration_seconds_bucket\{le="([^"]+)",route="([^"]+)"\} (\S+)$/gm;
 
 /** Latencies in milliseconds, newest last. Null marks an interval without requests. */
 export const latencies = signal<readonly (number | null)[]>(Array(SHOWN).fill(null));
 export const latency = signal<number | null>(null);
+/** True if the user may not read the metrics, which add up all databases. */
+export const isLatencyForbidden = signal(false);
 
 export function watchLatency(): void {
   let last: { server: string; counts: ReadonlyMap<number, number> } | undefined;
@@ -30,7 +32,9 @@ export function watchLatency(): void {
     if (document.hidden || refusal.peek()) return;
     look().catch((error: unknown) => {
       if (!(error instanceof KotobaError)) throw error; // the health banner reports it
-      if (error instanceof Forbidden) clearInterval(timer); // metrics add up all databases
+      if (!(error instanceof Forbidden)) return;
+      isLatencyForbidden.value = true;
+      clearInterval(timer);
     });
   }, EVERY_S * 1_000);
 }

@@ -9,7 +9,7 @@ import { PauseIcon, PlayIcon } from "../icons.js";
 import { number, Time } from "../parts.js";
 import { beat, isPaused, latest, rateNow, rateOf, type Seen, SECONDS } from "./changes.js";
 import { Chart, type Mark } from "./chart.js";
-import { EVERY_S, latencies, latency } from "./latency.js";
+import { EVERY_S, isLatencyForbidden, latencies, latency } from "./latency.js";
 import { Running } from "./running.js";
 
 const MARKS_MAX = 8;
@@ -46,7 +46,13 @@ function Charts() {
           p99 latency at {cluster.value?.status.node_id}, in ms
           {latency.value !== null && <span>{rounded(latency.value)} last</span>}
         </h2>
-        <Chart values={latencies.value} stepS={EVERY_S} label="Latency over five minutes" />
+        {isLatencyForbidden.value ? (
+          <p class="quiet">
+            This chart covers all databases of the server, so it needs access to all of them.
+          </p>
+        ) : (
+          <Chart values={latencies.value} stepS={EVERY_S} label="Latency over five minutes" />
+        )}
       </section>
     </div>
   );

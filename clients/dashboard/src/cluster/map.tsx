@@ -29,6 +29,9 @@ export function MemberMap({
   const { members, partitions, status } = known;
   const inZones = [...members].sort((a, b) => (a.zone ?? "").localeCompare(b.zone ?? ""));
   const hasZones = members.some(({ zone }) => zone !== null);
+  // A user may see one database only, while the servers' counts include the others.
+  const countsOthers =
+    hasDatabases.value || members.some(({ replicas }) => replicas > partitions.length);
   const press = (event: KeyboardEvent): void => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     if (step === undefined) return;
@@ -94,7 +97,7 @@ export function MemberMap({
           {count(partitions.length, "partition")},{" "}
           {count(Math.min(status.partitions.replication_factor, members.length), "replica")} each
           {hasZones && ", in as many zones as there are"}
-          {hasDatabases.value && ". Leads and Replicas count all databases."}
+          {countsOthers && ". Leads and Replicas count all databases."}
         </span>
       </p>
     </div>

@@ -5,7 +5,6 @@ import type { ListedMember, Partition } from "kotoba-client";
 import { beat, rateNow, rateOf } from "../activity/changes.js";
 import { Sparkline } from "../activity/chart.js";
 import { client, pageDatabase } from "../client.js";
-import { hasDatabases } from "../databases.js";
 import { Command, number, Time } from "../parts.js";
 import { Backups } from "./backups.js";
 import { Keys } from "./keys.js";
@@ -180,7 +179,7 @@ function RatesCard({ members }: { members: readonly ListedMember[] }) {
           </li>
         ))}
         <li class="sum">
-          <span>{hasDatabases.value ? `All of ${pageDatabase}` : "Whole cluster"}</span>
+          <span>All of {pageDatabase}</span>
           <b class="number">{number(Math.round(rateNow()))}</b>
         </li>
       </ul>
