@@ -6,6 +6,8 @@ export interface Captioned {
   readonly y: number;
   readonly radius: number;
   readonly width: number;
+  /** A hub's caption may cover other nodes, because its neighbours leave it no room. */
+  readonly isHub: boolean;
 }
 
 export interface Point {
@@ -56,21 +58,31 @@ const EDGE_REACH = 5;
 /** Hands out the free space of the canvas. Captions must be placed in order of importance. */
 export class CaptionSpace {
   readonly #taken = new Grid();
+  /** What not even the caption of a hub may cover: hubs, and the captions of nodes. */
+  readonly #reserved = new Grid();
   readonly #room: Room;
 
   constructor(nodes: readonly Captioned[], room: Room) {
     this.#room = room;
-    for (const node of nodes) this.#taken.add(squareAt(node, node.radius));
+    for (const node of nodes) {
+      this.#taken.add(squareAt(node, node.radius));
+      if (node.isHub) this.#reserved.add(squareAt(node, node.radius));
+    }
   }
 
   /** Returns the free side of a node that the fewest `lines` cross, or undefined if none is free. */
   beside(node: Captioned, lines: readonly Line[]): Side | undefined {
-    const [best] = SIDES.map((side) => ({ side, box: boxOf(node, side) }))
-      .filter(({ box }) => this.#isFree(box))
+    const sides = SIDES.map((side) => ({ side, box: boxOf(node, side) }));
+    let free = sides.filter(({ box }) => this.#isFree(box));
+    if (!free.length && node.isHub)
+      free = sides.filter(({ box }) => this.#isFree(box, this.#reserved));
+    const [best] = free
       .map(({ side, box }) => ({ side, box, cost: side.cost + costOf(box, lines) }))
       .sort((a, b) => a.cost - b.cost);
-    if (best) this.#taken.add(best.box);
-    return best?.side;
+    if (!best) return undefined;
+    this.#taken.add(best.box);
+    this.#reserved.add(best.box);
+    return best.side;
   }
 
   /** Takes the space for a caption that is centred at `middle` and parallel to an edge, if free. */
@@ -86,10 +98,10 @@ export class CaptionSpace {
     return true;
   }
 
-  #isFree(box: Box): boolean {
+  #isFree(box: Box, obstacles = this.#taken): boolean {
     const { width, height } = this.#room;
     const isInside = box.left >= 0 && box.right <= width && box.top >= 0 && box.bottom <= height;
-    return isInside && !this.#taken.overlaps(box);
+    return isInside && !obstacles.overlaps(box);
   }
 }
 

@@ -8,14 +8,21 @@ const FONT_PX = 12;
 const TYPE_FONT_PX = 10;
 /** The maximum number of visible nodes, and of edges, that are considered for a caption. */
 const CAPTIONS_MAX = 400;
+const HUBS_MAX = 12;
+/** A hub has at least this many times the mean number of lines. */
+const HUB_FACTOR = 3;
 export const NARROW_PX = 480;
 
 const pen = document.createElement("canvas").getContext("2d");
 
 export function placeCaptions(view: Core): void {
   const zoom = view.zoom();
-  const nodes = nodesInSight(view);
-  const captioned = nodes.map((node, i) => captionedOf(node, i < CAPTIONS_MAX));
+  const visible = nodesInSight(view);
+  const hubs = hubsAmong(visible);
+  const nodes = byImportance(visible, hubs);
+  const captioned = nodes.map((node, i) =>
+    captionedOf(node, i < CAPTIONS_MAX, hubs.has(node.id())),
+  );
   const space = new CaptionSpace(captioned, { width: view.width(), height: view.height() });
   // With too many edges, captions do not try to avoid them.
   const lines = view.edges().length > CAPTIONS_MAX ? [] : view.edges().map(lineOf);
@@ -25,43 +32,60 @@ export function placeCaptions(view: Core): void {
     view.elements("[caption = 'shown']").data("caption", "");
     sides.forEach((side, i) => {
       const node = nodes[i];
-      if (side && node) node.data(captionData(side, node.data("size") as number, zoom));
+      if (side && node)
+        node.data({
+          ...captionData(side, node.data("size") as number, zoom),
+          layer: hubs.has(node.id()) ? 1 : 0,
+        });
     });
     for (const edge of typed)
       edge.data({ caption: "shown", font: TYPE_FONT_PX / zoom, halo: 1 / zoom });
   });
 }
 
-/** Returns the visible nodes, most important first. */
 function nodesInSight(view: Core): NodeSingular[] {
   const { x1, x2, y1, y2 } = view.extent();
   // On a phone, only highlighted nodes have room for captions.
   const isNarrow = view.width() < NARROW_PX;
-  return (view.nodes().toArray() as NodeSingular[])
-    .filter((node) => {
-      const { x, y } = node.position();
-      return x1 < x && x < x2 && y1 < y && y < y2 && !(isNarrow && node.hasClass("far"));
-    })
-    .map((node) => ({ node, weight: weightOf(node) }))
+  return (view.nodes().toArray() as NodeSingular[]).filter((node) => {
+    const { x, y } = node.position();
+    return x1 < x && x < x2 && y1 < y && y < y2 && !(isNarrow && node.hasClass("far"));
+  });
+}
+
+/** Returns the ids of the nodes with far more lines than the others. */
+function hubsAmong(nodes: readonly NodeSingular[]): Set<string> {
+  const degrees = nodes.map((node) => ({ id: node.id(), degree: node.degree(false) }));
+  const mean = degrees.reduce((sum, { degree }) => sum + degree, 0) / degrees.length;
+  const hubs = degrees
+    .filter(({ degree }) => degree > HUB_FACTOR * mean)
+    .sort((a, b) => b.degree - a.degree);
+  return new Set(hubs.slice(0, HUBS_MAX).map(({ id }) => id));
+}
+
+function byImportance(nodes: readonly NodeSingular[], hubs: ReadonlySet<string>): NodeSingular[] {
+  return nodes
+    .map((node) => ({ node, weight: weightOf(node, hubs.has(node.id())) }))
     .sort((a, b) => b.weight - a.weight)
     .map(({ node }) => node);
 }
 
 /** Returns the caption priority of a node. */
-function weightOf(node: NodeSingular): number {
+function weightOf(node: NodeSingular, isHub: boolean): number {
   return (
     (node.data("size") as number) +
     node.degree(false) / 1_000 +
+    (isHub ? 100 : 0) +
     (node.hasClass("near") ? 1_000 : 0) +
     (node.hasClass("chosen") ? 10_000 : 0)
   );
 }
 
 /** Measures the name only if `isNamed`, because measuring text is the dominant cost. */
-function captionedOf(node: NodeSingular, isNamed: boolean): Captioned {
+function captionedOf(node: NodeSingular, isNamed: boolean, isHub: boolean): Captioned {
   const font = `${node.hasClass("chosen") ? 600 : 400} ${FONT_PX}px`;
   const width = isNamed ? widthOf(node.data("name") as string, font) : 0;
-  return { ...node.renderedPosition(), radius: node.renderedWidth() / 2, width };
+  return { ...node.renderedPosition(), radius: node.renderedWidth() / 2, width, isHub };
 }
 
 /** Returns the edges whose caption fits. Opposite edges with the same caption share it. */

@@ -32,6 +32,7 @@ export function styleOf(): StylesheetJson {
         "text-margin-y": (node: NodeSingular) => node.data("shiftY") as number,
         "text-outline-color": ground,
         "text-outline-width": "data(halo)" as never,
+        "z-index": "data(layer)" as never,
       },
     },
     {
