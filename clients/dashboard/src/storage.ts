@@ -5,19 +5,21 @@ import { credentials } from "./client.js";
 /** What a user or an API key stores is private, so it is cleared along with the credentials. */
 const storage = credentials === undefined ? localStorage : sessionStorage;
 
-export function readList<Item>(name: string): Item[] {
+export function readList<Item>(name: string, store = storage): Item[] {
   try {
-    const list: unknown = JSON.parse(storage.getItem(`kotoba.${name}`) ?? "[]");
+    const list: unknown = JSON.parse(store.getItem(`kotoba.${name}`) ?? "[]");
     return Array.isArray(list) ? list : [];
   } catch {
     return [];
   }
 }
 
-export function writeList(name: string, list: readonly unknown[]): void {
+/** Returns false if the storage is full. */
+export function writeList(name: string, list: readonly unknown[], store = storage): boolean {
   try {
-    storage.setItem(`kotoba.${name}`, JSON.stringify(list));
+    store.setItem(`kotoba.${name}`, JSON.stringify(list));
+    return true;
   } catch {
-    // The storage is full. The list lasts until the page is closed.
+    return false;
   }
 }

@@ -8,7 +8,10 @@ export interface Statement {
   readonly from: number;
 }
 
-/** A semicolon ends a statement. A command also ends with its line, unless a bracket is open. */
+/**
+ * A semicolon ends a statement. A command also ends with its line, unless a bracket is open.
+ * `:auto` in front of a statement is dropped, because every statement runs in auto-commit mode.
+ */
 export function statementsIn(script: string): Statement[] {
   const statements: Statement[] = [];
   let first: Token | undefined;
@@ -20,6 +23,8 @@ export function statementsIn(script: string): Statement[] {
   };
   for (const token of tokensOf(script)) {
     if (token.kind === "comment") continue;
+    if (first?.text === ":" && script.slice(first.from, end) === ":auto" && token.text !== ";")
+      first = undefined;
     if (first?.text === ":" && depth <= 0 && script.slice(end, token.from).includes("\n")) finish();
     if (token.text === ";") finish();
     else {

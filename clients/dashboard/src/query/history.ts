@@ -15,6 +15,10 @@ export const history = signal<readonly string[]>(readList("history"));
 /** The text that the editor held before the user stepped into the history. */
 let draft = "";
 
+export function mayHoldPassword(text: string): boolean {
+  return SENSITIVE.test(text);
+}
+
 export function remember(query: string): void {
   draft = "";
   keep([query, ...history.value.filter((one) => one !== query)].slice(0, HISTORY_MAX));
@@ -35,6 +39,6 @@ function keep(queries: readonly string[]): void {
   history.value = queries;
   writeList(
     "history",
-    queries.filter((query) => !SENSITIVE.test(query)),
+    queries.filter((query) => !mayHoldPassword(query)),
   );
 }

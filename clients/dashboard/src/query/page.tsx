@@ -11,13 +11,14 @@ import { expand } from "../graph/explore.js";
 import { textOf } from "../graph/json.js";
 import { Selection } from "../graph/selection.js";
 import { Sidebar } from "../graph/sidebar.js";
-import { count, isTyping, number } from "../parts.js";
+import { count, isTyping } from "../parts.js";
 import { encoding } from "../picture/encoding.js";
 import { Picture } from "../picture/picture.js";
+import { Pinned } from "./pinned.js";
 import { Plan } from "./plan.js";
 import { QueryBox } from "./query-box.js";
-import { isGraph, type Result } from "./result.js";
-import { result, view } from "./state.js";
+import { costOf, isGraph, type Result } from "./result.js";
+import { editorDatabase, pinned, result, view } from "./state.js";
 import { Table } from "./table.js";
 import { Toolbar } from "./toolbar.js";
 
@@ -25,7 +26,11 @@ export function QueryPage() {
   useEffect(clearByEscape, []);
   const entity = selectedEntity.value;
   const isBlank =
-    isEmpty.value && !drawing.value.nodes.size && (!result.value || isGraph(result.value));
+    isEmpty.value &&
+    !pinned.value &&
+    editorDatabase.value === pageDatabase &&
+    !drawing.value.nodes.size &&
+    (!result.value || isGraph(result.value));
   return (
     <div class={`graph ${isPanelOpen() || entity ? "with-panel" : ""}`}>
       <Sidebar />
@@ -52,20 +57,23 @@ function Answer() {
   return (
     <>
       <Toolbar />
-      <div class="answer">
-        {view.value === "table" &&
-          current &&
-          (current.rows.length ? <Table result={current} /> : <NoRows result={current} />)}
-        {view.value === "plan" && current?.plan && <Plan plan={current.plan} />}
-        {view.value === "json" && current && <Json result={current} />}
-        <Picture
-          drawing={drawing}
-          encoding={encoding}
-          selected={selected}
-          onExpand={(cid) => void expand(cid)}
-          isHidden={view.value !== "graph"}
-        />
-        <Summary />
+      <div class="answers">
+        {pinned.value && <Pinned result={pinned.value} />}
+        <div class="answer">
+          {view.value === "table" &&
+            current &&
+            (current.rows.length ? <Table result={current} /> : <NoRows result={current} />)}
+          {view.value === "plan" && current?.plan && <Plan plan={current.plan} />}
+          {view.value === "json" && current && <Json result={current} />}
+          <Picture
+            drawing={drawing}
+            encoding={encoding}
+            selected={selected}
+            onExpand={(cid) => void expand(cid)}
+            isHidden={view.value !== "graph"}
+          />
+          <Summary />
+        </div>
       </div>
     </>
   );
@@ -81,19 +89,21 @@ function Json({ result: { rows } }: { result: Result }) {
 
 function Summary() {
   const { nodes, edges } = drawing.value;
-  const { changes, rows = [], statistics, truncated } = result.value ?? {};
+  const { changes, rows = [], truncated } = result.value ?? {};
+  const cost = result.value && costOf(result.value);
   const size =
     view.value === "graph"
       ? `${count(nodes.size, "node")}${nodes.size === DRAWN_MAX ? " (the most that are drawn)" : ""}, ${count(edges.size, "relationship")}`
       : count(rows.length, "row");
   return (
     <p class="summary" role="status">
-      {drawnDatabase.value !== pageDatabase && <b>In {drawnDatabase.value}: </b>}
+      {[drawnDatabase.value, editorDatabase.value].some((name) => name !== pageDatabase) && (
+        <b>In {drawnDatabase.value}: </b>
+      )}
       {changes && `${changes}. `}
       {size}
       {truncated && <b> · The result was truncated</b>}
-      {statistics &&
-        ` · ${statistics.elapsed_ms.toFixed(1)} ms, ${number(statistics.scanned)} read`}
+      {cost && ` · ${cost}`}
     </p>
   );
 }

@@ -5,9 +5,9 @@ import { count, number } from "../parts.js";
 
 const EXECUTIONS = { columns: "on columns", rows: "row by row", both: "on columns and rows" };
 
-export function Plan({ plan }: { plan: PlanStep }) {
+export function Plan({ plan, label = "The plan" }: { plan: PlanStep; label?: string }) {
   return (
-    <div class="plan" tabIndex={0} role="region" aria-label="The plan">
+    <div class="plan" tabIndex={0} role="region" aria-label={label}>
       <Step step={plan} totalMs={timeOf(plan)} />
     </div>
   );

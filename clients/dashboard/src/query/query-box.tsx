@@ -1,13 +1,14 @@
 /** The query form: editor, parameter fields, and the errors and warnings of the last run. */
 
 import { useComputed } from "@preact/signals";
+import { pageDatabase, urlOf } from "../client.js";
 import { Editor } from "../cypher/editor.js";
 import { positionText } from "../cypher/script.js";
 import { WarningIcon } from "../icons.js";
 import { isJson } from "./json-query.js";
 import { parameters, parametersIn, setParameter, typeOf } from "./parameters.js";
 import { run } from "./run.js";
-import { messages, progress, running, text } from "./state.js";
+import { editorDatabase, messages, progress, running, text } from "./state.js";
 
 export function QueryBox() {
   const isWrong = messages.value.some(({ severity }) => severity === "error");
@@ -25,6 +26,7 @@ export function QueryBox() {
           {!running.value && <kbd aria-hidden="true">Ctrl ↵</kbd>}
         </button>
       </div>
+      <UsedDatabase />
       <ParameterFields />
       <div class="messages" role="alert">
         {messages.value.map(({ severity, text, at }, i) => (
@@ -38,6 +40,23 @@ export function QueryBox() {
         ))}
       </div>
     </form>
+  );
+}
+
+/** Says that `:use` has taken the editor to another database than the rest of the page. */
+function UsedDatabase() {
+  const name = editorDatabase.value;
+  if (name === pageDatabase) return null;
+  return (
+    <p class="used">
+      <span role="status">
+        Statements run in <b>{name}</b>.
+      </span>
+      {name !== "system" && <a href={urlOf(name)}>Open it on all pages</a>}
+      <button type="button" class="link" onClick={() => (editorDatabase.value = pageDatabase)}>
+        Back to {pageDatabase}
+      </button>
+    </p>
   );
 }
 

@@ -14,7 +14,7 @@ import { number } from "../parts.js";
 
 export interface Result {
   readonly statement: string;
-  /** The database that the statement selected with `USE`, in place of the page's. */
+  /** The database that it came from. */
   readonly database?: string | undefined;
   readonly columns: readonly string[];
   readonly rows: readonly Readonly<Record<string, unknown>>[];
@@ -40,6 +40,13 @@ export function resultOf(statement: string, table: Table): Result {
     plan,
     notifications,
   };
+}
+
+/** Returns a text such as `1.5 ms, 20 read`, or an empty one for a command. */
+export function costOf({ statistics }: Result): string {
+  return statistics
+    ? `${statistics.elapsed_ms.toFixed(1)} ms, ${number(statistics.scanned)} read`
+    : "";
 }
 
 function changesOf({ statistics }: Table): string {

@@ -2,7 +2,7 @@
 
 import { batch } from "@preact/signals";
 import { type Client, type Graph, KotobaError, ProblemError } from "kotoba-client";
-import { client, pageDatabase } from "../client.js";
+import { clientOf, pageDatabase } from "../client.js";
 import { offsetOf, type Statement, statementsIn } from "../cypher/script.js";
 import { countAll } from "../graph/contents.js";
 import { draw } from "../graph/drawing.js";
@@ -16,6 +16,8 @@ import { isJson, runJson } from "./json-query.js";
 import { valuesFor } from "./parameters.js";
 import { entitiesIn, isGraph, type Result, resultOf } from "./result.js";
 import {
+  editorDatabase,
+  load,
   type Message,
   messages,
   progress,
@@ -35,11 +37,17 @@ const STOPPED: Message = {
 /** The view that the user last chose for a result that all views can show. */
 let preferred: View = "graph";
 
-/** Puts a statement into the editor and runs it. */
+/** Puts a statement into the editor and runs it in the page's database. */
 export function ask(statement: string): Promise<void> {
-  goTo("graph");
-  text.value = statement;
+  propose(statement);
   return run();
+}
+
+/** Opens the editor with a statement for the page's database, without running it. */
+export function propose(statement: string): void {
+  goTo("graph");
+  editorDatabase.value = pageDatabase;
+  load(statement);
 }
 
 export async function run({ isRemembered = true } = {}): Promise<void> {
@@ -72,11 +80,14 @@ async function runAll(
 ): Promise<{ done: Result[]; notes: Message[] }> {
   const done: Result[] = [];
   const notes: Message[] = [];
+  // Only the script's own `:use` redirects it, not a click while it runs.
+  let database = editorDatabase.peek();
   for (const [i, statement] of statements.entries()) {
     progress.value = statements.length > 1 ? `${i + 1} of ${statements.length}` : "";
     try {
-      const found = await execute(client.using({ signal }), statement.text);
-      if (found) done.push(found);
+      const found = await execute(clientOf(database).using({ signal }), statement.text);
+      if (found) done.push({ ...found, database: found.database ?? database });
+      if (/^:\s*use\b/.test(statement.text)) database = editorDatabase.peek();
       notes.push(...notificationsOf(found, script, statement));
     } catch (error) {
       const failure = signal.aborted ? [STOPPED] : errorsOf(error, script, statement);

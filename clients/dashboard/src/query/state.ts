@@ -1,6 +1,7 @@
 /** State of the query page: the editor's text, and the results and messages of the last run. */
 
 import { signal } from "@preact/signals";
+import { pageDatabase } from "../client.js";
 import type { Result } from "./result.js";
 
 export type View = "graph" | "table" | "plan" | "json";
@@ -17,9 +18,19 @@ export const text = signal("");
 export const results = signal<readonly Result[]>([]);
 /** The displayed one of {@link results}. */
 export const result = signal<Result>();
+/** An earlier result to compare with. */
+export const pinned = signal<Result>();
+/** The database that the editor's statements run in, which `:use` changes. */
+export const editorDatabase = signal(pageDatabase);
 export const messages = signal<readonly Message[]>([]);
 export const view = signal<View>("graph");
 /** The run in progress. */
 export const running = signal<AbortController>();
 /** The position of the running statement in a script of several, as in `2 of 5`. */
 export const progress = signal("");
+
+/** Puts a script into the editor without running it. */
+export function load(script: string): void {
+  text.value = script;
+  messages.value = [];
+}

@@ -2,8 +2,8 @@
 
 import { useSignal } from "@preact/signals";
 import { isEdge, isNode, isPath, type Node, type Path } from "kotoba-client";
-import { Fragment } from "preact";
-import { useMemo } from "preact/hooks";
+import { type ComponentChildren, createContext, Fragment } from "preact";
+import { useContext, useMemo } from "preact/hooks";
 import { quoted } from "../cypher/quoting.js";
 import { drawing, drawnDatabase, extend, selected } from "../graph/drawing.js";
 import { lineOf, typedText } from "../graph/json.js";
@@ -18,7 +18,10 @@ const ROWS = 500;
 /** The maximum number of list items in a cell. The JSON view shows all of them. */
 const ITEMS_MAX = 20;
 
-export function Table({ result }: { result: Result }) {
+/** The entities of a pinned result cannot be selected: the drawing may be of another database. */
+const IsPinned = createContext(false);
+
+export function Table({ result, isPinned = false }: { result: Result; isPinned?: boolean }) {
   const extended = useSignal({ result, rows: ROWS });
   const rows = result.rows.slice(0, extended.value.result === result ? extended.value.rows : ROWS);
   const columns = useMemo(() => columnsOf(result), [result]);
@@ -26,7 +29,12 @@ export function Table({ result }: { result: Result }) {
     rows.some((row) => typeof valueIn(row) === "number") ? "number" : "",
   );
   return (
-    <div class="table" tabIndex={0} role="region" aria-label="The result as a table">
+    <div
+      class="table"
+      tabIndex={0}
+      role="region"
+      aria-label={isPinned ? "The pinned rows" : "The result as a table"}
+    >
       <table>
         <thead>
           <tr>
@@ -37,17 +45,19 @@ export function Table({ result }: { result: Result }) {
             ))}
           </tr>
         </thead>
-        <tbody>
-          {rows.map((row, place) => (
-            <tr key={place}>
-              {columns.map(({ valueIn }, i) => (
-                <td key={i} class={classes[i]}>
-                  {cellOf(valueIn(row))}
-                </td>
-              ))}
-            </tr>
-          ))}
-        </tbody>
+        <IsPinned.Provider value={isPinned}>
+          <tbody>
+            {rows.map((row, place) => (
+              <tr key={place}>
+                {columns.map(({ valueIn }, i) => (
+                  <td key={i} class={classes[i]}>
+                    {cellOf(valueIn(row))}
+                  </td>
+                ))}
+              </tr>
+            ))}
+          </tbody>
+        </IsPinned.Provider>
       </table>
       {result.rows.length > rows.length && (
         <p class="more">
@@ -73,9 +83,9 @@ function Value({ value }: { value: unknown }) {
   if (isPath(value)) return <PathValue path={value} />;
   if (isEdge(value)) {
     return (
-      <button type="button" class="node" onClick={() => (selected.value = value.cid)}>
+      <EntityButton onClick={() => (selected.value = value.cid)}>
         <EdgeSymbol label={value.label} /> {value.label}
-      </button>
+      </EntityButton>
     );
   }
   if (Array.isArray(value)) return <Items entries={value.map((one) => ["", one])} within="[]" />;
@@ -125,8 +135,17 @@ function NodeButton({ node }: { node: Node }) {
     selected.value = node.cid;
   };
   return (
-    <button type="button" class="node" onClick={choose}>
+    <EntityButton onClick={choose}>
       <NodeSymbol label={node.labels[0]} size={10} /> {nameOf(node)}
+    </EntityButton>
+  );
+}
+
+function EntityButton({ onClick, children }: { onClick(): void; children: ComponentChildren }) {
+  if (useContext(IsPinned)) return <span>{children}</span>;
+  return (
+    <button type="button" class="node" onClick={onClick}>
+      {children}
     </button>
   );
 }

@@ -10,7 +10,8 @@ import { csvOf } from "./csv.js";
 import { type Example, examples } from "./examples.js";
 import { forgetHistory, history } from "./history.js";
 import { ask, chooseView, show } from "./run.js";
-import { messages, result, results, text, type View, view } from "./state.js";
+import { SavedMenu } from "./saved-menu.js";
+import { load, pinned, result, results, type View, view } from "./state.js";
 
 const STATEMENT_CHARACTERS_MAX = 80;
 
@@ -40,6 +41,17 @@ export function Toolbar() {
       </div>
       {results.value.length > 1 && <StatementChoice />}
       <div class="menus">
+        {shown && (
+          <button
+            type="button"
+            class="bare"
+            title="Keep this result beside the next ones"
+            aria-pressed={pinned.value === shown}
+            onClick={() => (pinned.value = pinned.value === shown ? undefined : shown)}
+          >
+            Pin
+          </button>
+        )}
         {view.value === "graph" && <StyleMenu />}
         {view.value === "graph" && <CaptionMenu />}
         <Downloads />
@@ -50,6 +62,7 @@ export function Toolbar() {
             </button>
           ))}
         </Menu>
+        <SavedMenu />
         <History />
       </div>
     </div>
@@ -89,12 +102,6 @@ function Downloads() {
       </button>
     </Menu>
   );
-}
-
-/** Puts a statement into the editor without running it. */
-function load(statement: string): void {
-  text.value = statement;
-  messages.value = [];
 }
 
 function take({ statement, writes }: Example): void {

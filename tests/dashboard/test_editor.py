@@ -1,0 +1,130 @@
+"""Tests the editor's commands, saved queries and pinned results, and the captions of hubs."""
+
+import pytest
+
+from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster
+from tests.dashboard.conftest import START_S
+from tests.dashboard.test_users import sign_in
+from tests.dashboard.visit import CORE, button, drawn, eventually, expect, look, run, write
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full]
+
+STORED = "JSON.stringify([localStorage, sessionStorage])"
+
+
+@pytest.fixture(scope="module")
+def cluster(browser, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("cluster")
+    with LocalCluster(1, folder=folder, options={"partition_count": 2}) as server:
+        server.wait_ready(START_S)
+        with Client(*server.urls) as db:
+            db.create_node("Person", {"name": "Ada"})
+            db.create_database("shop")
+        yield server
+
+
+def open_saved(page):
+    page.get_by_text("Saved", exact=True).click()
+
+
+def save(page, name, script, *, is_kept=False):
+    write(page, script)
+    open_saved(page)
+    page.get_by_label("Save the editor's text as").fill(name)
+    if is_kept:
+        page.get_by_label("Keep after I sign out").check()
+    page.locator(".save").get_by_role("button").click()
+
+
+def test_commands_switch_the_database_and_a_pinned_result_remembers_its_own(visitor, cluster):
+    page = visitor.open()
+    table = page.get_by_role("region", name="The result as a table")
+    pinned = page.get_by_role("region", name="Pinned result")
+    run(page, ":help")
+    expect(table).to_contain_text(":use name")
+    run(page, ":use nowhere\nCREATE (:Stray)")
+    expect(page.get_by_role("alert")).to_contain_text("nowhere does not exist")
+
+    run(
+        page,
+        ":use `Shop`\n:auto UNWIND ['Teapot'] AS name\n"
+        "CALL (name) { CREATE (:Product {name: name}) } IN TRANSACTIONS",
+    )
+    expect(page.get_by_text("Statements run in shop.")).to_be_visible()
+    run(page, "MATCH (n) RETURN n")
+    eventually(lambda: drawn(page)["nodes"].keys() == {"Teapot"})
+    button(page, "Pin").click()
+    run(page, ":use system\nSHOW DATABASES")
+    expect(table).to_contain_text("shop")
+    run(page, ":use\nMATCH (n) RETURN n.name")
+    expect(table.get_by_role("cell")).to_have_text(["Ada"])
+    expect(pinned).to_contain_text("Pinned from shop")
+    expect(pinned).to_contain_text("Teapot")
+    expect(pinned.get_by_role("table").get_by_role("button")).to_have_count(0)
+    look(page, "a pinned result")
+
+    run(page, ":auto RETURN missing")
+    expect(page.get_by_role("alert")).to_contain_text("Line 1, column 14")
+    run(page, ":clear")
+    expect(pinned).to_have_count(0)
+    expect(table).to_have_count(0)
+
+
+def test_hubs_in_a_crowd_have_captions(visitor, cluster):
+    with Client(*cluster.urls, database="shop") as db:
+        db.cypher(
+            """UNWIND range(0, 5) AS i CREATE (hub:Crowd {name: 'Central station ' + i})
+            WITH collect(hub) AS hubs UNWIND range(1, 400) AS i
+            WITH i, hubs[i % 6] AS first, hubs[i / 6 % 6] AS second
+            CREATE (first)<-[:TO]-(:Crowd {name: 'Halt ' + i})-[:TO]->(second)"""
+        )
+    page = visitor.open(
+        f"{cluster.urls[0]}/?database=shop", viewport={"width": 1000, "height": 600}
+    )
+    run(page, "MATCH (n:Crowd) RETURN n")
+    eventually(lambda: len(drawn(page)["nodes"]) == 406)
+    captioned = f'{CORE}.nodes(\'[caption = "shown"][name ^= "Central"]\').length'
+    eventually(lambda: page.evaluate(captioned) == 6, 10)
+
+
+def test_saved_queries_persist_hold_no_password_and_are_private_after_sign_in(visitor, cluster):
+    """The last test of this module, because it turns on authentication."""
+    page = visitor.open()
+    entries = page.locator(".saved .example")
+    run(page, "RETURN 1")
+    save(page, "<b>People</b>", "CREATE (:Unwanted)")
+    look(page, "saved queries")
+    page.reload()
+    run(page, "RETURN 1")
+    open_saved(page)
+    entries.filter(has_text="<b>People</b>").click()
+    expect(page.get_by_role("textbox", name="Query")).to_have_text("CREATE (:Unwanted)")
+    save(page, "<b>People</b>", "RETURN 2")
+    expect(entries).to_have_text(["<b>People</b> RETURN 2"])
+    button(page, "Delete <b>People</b>").click()
+    expect(entries).to_have_count(0)
+    page.keyboard.press("Escape")
+    save(page, "Ada", "CREATE USER ada SET PASSWORD 'ada-secret' CHANGE NOT REQUIRED")
+    expect(page.locator(".save")).to_contain_text("never stored")
+    assert "secret" not in page.evaluate(STORED)
+    with Client(*cluster.urls) as db:
+        assert len(db.cypher("MATCH (n:Unwanted) RETURN n")) == 0
+
+    button(page, "Run").click()
+    sign_in(page, "ada", "ada-secret")
+    run(
+        page,
+        "CREATE USER bob SET PASSWORD 'bob-secret' CHANGE NOT REQUIRED; GRANT ROLE admin TO bob",
+    )
+    save(page, "Private", "RETURN 3")
+    page.keyboard.press("Escape")
+    save(page, "Lasting", "RETURN 4", is_kept=True)
+    expect(entries).to_have_count(2)
+    for name, expected in (("bob", []), ("ada", ["Lasting RETURN 4"])):
+        button(page, "Sign out").click()
+        sign_in(page, name, f"{name}-secret")
+        run(page, "RETURN 1")
+        open_saved(page)
+        expect(entries).to_have_text(expected)
+        assert "Private" not in page.evaluate(STORED)
