@@ -13,10 +13,12 @@ import { QueryPage } from "./query/page.js";
 import { page, PAGES } from "./route.js";
 import { SchemaPage } from "./schema/page.js";
 import { SignIn, SignOut } from "./sign-in.js";
+import { StatementsPage } from "./statements/page.js";
 
 const CONTENTS = {
   graph: QueryPage,
   schema: SchemaPage,
+  statements: StatementsPage,
   activity: ActivityPage,
   cluster: ClusterPage,
 };

@@ -7,6 +7,11 @@ import { CloseIcon, CopyIcon, DownIcon, UpIcon } from "./icons.js";
 
 export const number = (value: number | undefined): string => value?.toLocaleString("en") ?? "…";
 
+/** Keeps one decimal below 10, and none above. */
+export function rounded(value: number): string {
+  return number(value < 10 ? Math.round(value * 10) / 10 : Math.round(value));
+}
+
 export function count(amount: number, thing: string): string {
   return `${number(amount)} ${thing}${amount === 1 ? "" : "s"}`;
 }

@@ -2,7 +2,13 @@
 
 import { signal } from "@preact/signals";
 
-export const PAGES = { graph: "Query", schema: "Schema", activity: "Activity", cluster: "Cluster" };
+export const PAGES = {
+  graph: "Query",
+  schema: "Schema",
+  statements: "Statements",
+  activity: "Activity",
+  cluster: "Cluster",
+};
 export type Page = keyof typeof PAGES;
 
 export const page = signal(pageInUrl());

@@ -6,7 +6,7 @@ import { reveal } from "../graph/explore.js";
 import { EdgeSymbol, NodeSymbol } from "../graph/looks.js";
 import { nameOf, isEdge, shortCid } from "../graph/names.js";
 import { PauseIcon, PlayIcon } from "../icons.js";
-import { number, Time } from "../parts.js";
+import { rounded, Time } from "../parts.js";
 import { beat, isPaused, latest, rateNow, rateOf, type Seen, SECONDS } from "./changes.js";
 import { Chart, type Mark } from "./chart.js";
 import { EVERY_S, isLatencyForbidden, latencies, latency } from "./latency.js";
@@ -56,10 +56,6 @@ function Charts() {
       </section>
     </div>
   );
-}
-
-function rounded(value: number): string {
-  return number(value < 10 ? Math.round(value * 10) / 10 : Math.round(value));
 }
 
 /** Marks only server failures and recoveries. More markers would obscure the chart. */

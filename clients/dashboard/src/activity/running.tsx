@@ -10,6 +10,7 @@ import {
 import { useEffect } from "preact/hooks";
 import { client } from "../client.js";
 import { number } from "../parts.js";
+import { poll } from "../poll.js";
 
 const EVERY_MS = 1_000;
 const COLUMNS = ["Statement", "Server", "Client", "State"];
@@ -29,7 +30,7 @@ export function Running() {
           if (!(cause instanceof KotobaError)) throw cause;
           error.value = cause.message;
         }
-      }),
+      }, EVERY_MS),
     [],
   );
   const stop = async (id: string): Promise<void> => {
@@ -98,16 +99,4 @@ function Row({ transaction, onStop }: { transaction: RunningTransaction; onStop:
       </td>
     </tr>
   );
-}
-
-/** Calls `refresh` repeatedly while the tab is visible. Returns a function that ends this. */
-function poll(refresh: () => Promise<void>): () => void {
-  let isActive = true;
-  const next = async (): Promise<void> => {
-    if (!isActive) return;
-    if (!document.hidden) await refresh();
-    setTimeout(() => void next(), EVERY_MS);
-  };
-  void next();
-  return () => (isActive = false);
 }
