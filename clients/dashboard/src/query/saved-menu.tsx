@@ -48,7 +48,7 @@ function SaveForm() {
       <div class="buttons">
         <input
           aria-label="Save the editor's text as"
-          placeholder="A name for the editor's text"
+          placeholder="Name of this query"
           required
           pattern=".*\S.*"
           value={name.value}
