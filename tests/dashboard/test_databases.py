@@ -55,5 +55,3 @@ def test_every_view_follows_the_selector_which_offers_only_permitted_databases(v
     expect(tenant.get_by_role("combobox", name="Database").locator("option")).to_have_text(["shop"])
     expect(tenant.get_by_role("region", name="Health")).to_be_visible()
     eventually(lambda: "Teapot" in drawn(tenant)["nodes"])
-    tenant.get_by_role("link", name="Activity").click()
-    expect(tenant.get_by_text("This chart covers all databases")).to_be_visible()

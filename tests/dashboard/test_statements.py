@@ -5,6 +5,8 @@ import pytest
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.dashboard.conftest import START_S
+from tests.dashboard.test_databases import TENANT
+from tests.dashboard.test_users import sign_in
 from tests.dashboard.visit import button, eventually, expect, look
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full]
@@ -126,8 +128,8 @@ def test_following_the_advice_cuts_the_rows_read_tenfold(visitor, cluster, drive
     expect(page.locator(".proposal")).to_have_count(0)
 
 
-def test_the_table_sorts_by_keyboard_and_names_a_silent_server(visitor, cluster, drivers):
-    """The last test of this module, because it kills a server."""
+def test_the_table_sorts_follows_privileges_and_names_a_silent_server(visitor, cluster, drivers):
+    """The last test of this module, because it turns on authentication and kills a server."""
     with Client(*cluster.urls) as db:
         db.create_database("shop")
     page = visitor.open(f"{cluster.urls[0]}/?database=shop#statements")
@@ -146,5 +148,21 @@ def test_the_table_sorts_by_keyboard_and_names_a_silent_server(visitor, cluster,
     reset(page)
     expect(page.get_by_role("heading", name="No statements yet")).to_be_visible()
 
+    with Client(cluster.urls[0]) as db:
+        db.cypher("CREATE USER root SET PASSWORD 'root-secret' CHANGE NOT REQUIRED")
+    with Client(cluster.urls[0], user="root", password="root-secret") as root:
+        for statement in TENANT.strip().splitlines():
+            root.cypher(statement)
+        root.cypher("USE shop RETURN 1 AS foreign")
+    with Client(cluster.urls[0], user="ada", password="ada-secret", database="shop") as ada:
+        ada.cypher("RETURN 1 AS own")
+    sign_in(page, "ada", "ada-secret")
+    expect(page.get_by_role("heading", name="Your statements in shop")).to_be_visible()
+    expect(rows_of(page).filter(has_text="AS own")).to_have_count(1)
+    expect(rows_of(page).filter(has_text="foreign")).to_have_count(0)
+    page.get_by_role("link", name="Activity").click()
+    expect(page.get_by_text("This chart covers all databases")).to_be_visible()
+
+    page.get_by_role("link", name="Statements").click()
     cluster.kill("node3")
     expect(page.locator(".statements")).to_contain_text("No response from node3")
