@@ -36,7 +36,9 @@ async def test_the_command_line_suggests_a_command_that_ends_its_advice(capsys):
         rows = await over_bolt(cluster, "CALL kotoba.statements()")
         assert (len(rows), [row for row in rows if row["advice"]]) == (3, [])
         await kotoba("statements", "reset")
-        assert "no statement has run" in await kotoba("statements")
+        assert "no statement that you may see has run in database neo4j" in await kotoba(
+            "statements"
+        )
 
 
 async def test_only_an_admin_sees_the_statements_of_other_keys():

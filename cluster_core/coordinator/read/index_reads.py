@@ -5,6 +5,9 @@ A server counts the lookups that it coordinates, in memory and since its start.
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Sequence
+from itertools import chain
 from typing import Annotated, Final
 
 import msgspec
@@ -44,15 +47,19 @@ class IndexReads:
         reads = self._local.reads
         reads[index] = reads[index][0] + 1 if index in reads else 1, wall_of(self._clock.latest)
 
-    async def merged(self) -> IndexUsage:
-        peers, deadline = sorted(self._rpc.peers), within(RESPONSE_S_MAX)
-        usages = [self._local, *await self._rpc.call_each(peers, _USAGE, None, deadline)]
+    async def merged(self, peers: Sequence[NodeId]) -> tuple[IndexUsage, list[NodeId]]:
+        """Return the usage on this server and its ``peers``, and those that did not answer."""
+        deadline = within(RESPONSE_S_MAX)
+        calls = (self._rpc.call_each([peer], _USAGE, None, deadline) for peer in peers)
+        responses = await asyncio.gather(*calls)
+        usages = [self._local, *chain(*responses)]
         reads: dict[int, tuple[int, int]] = {}
         for usage in usages:
             for index, (count, last_ms) in usage.reads.items():
                 total, latest_ms = reads.get(index, (0, 0))
                 reads[index] = total + count, max(latest_ms, last_ms)
-        return IndexUsage(max(usage.since_ms for usage in usages), reads)
+        silent = [peer for peer, response in zip(peers, responses, strict=True) if not response]
+        return IndexUsage(max(usage.since_ms for usage in usages), reads), silent
 
     async def _serve(self, peer: NodeId, request: None) -> IndexUsage:
         return self._local

@@ -13,7 +13,7 @@ from cluster_core.server.diagnostics.wording import listed
 __all__ = ["index_missing"]
 
 _SHARE_MIN: Final = 0.5
-_SAVED_MS_MIN: Final = 2_000
+_SAVED_MS_MIN: Final = 1_000
 """Less time is no load, whatever its share."""
 _NAMED_MAX: Final = 3
 

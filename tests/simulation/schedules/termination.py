@@ -165,7 +165,8 @@ async def list_without_some_servers(world: World) -> None:
     for method in ("activity.list", "activity.terminate", "statements.read", "index.reads"):
         del older.cluster.node.rpc._handlers[method]
     await down.crash()
-    assert (await _start(node, "SHOW INDEXES")).columns[-1] == "readCount"
+    (warning,) = (await _start(node, "SHOW INDEXES")).notifications
+    assert f"{down.name}, {older.name}" in warning.description
     listing = await _start(node, "CALL kotoba.statements() YIELD unreachable")
     assert listing.rows == [[[down.name, older.name]]]
     assert f"{down.name}, {older.name}" in listing.notifications[0].description

@@ -13,7 +13,7 @@ from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.commands.transactions import printable
 from kotoba_server.cli.commands.views import names, table
 from kotoba_server.command_errors import CommandFailed
-from kotoba_server.connection.database import program
+from kotoba_server.connection.database import database, program
 from kotoba_server.connection.single_request import request
 
 __all__ = ["reset", "show"]
@@ -40,7 +40,7 @@ def show(url: str, limit: int, *, as_json: bool) -> None:
     if report["statements"]:
         _print_statements(report)
     else:
-        print("no statement has run since the start or the last reset")
+        print(f"no statement that you may see has run in {_database()} since the start or a reset")
     for advice in report["advice"]:
         command = advice["command"]
         print(f"\nan index on {printable(advice['index'])} would have saved", end=" ")
@@ -58,7 +58,7 @@ def _print_statements(report: dict[str, Any]) -> None:
         figures.add_row(str(rank), *(format(row[key], form) for key, form in _COLUMNS.values()))
         text = shorten(printable(row["statement"]), _STATEMENT_CHARACTERS_MAX, placeholder=" …")
         texts.add_row(str(rank), Text(text))
-    console().print(figures, "", texts)
+    console().print(Text(f"statements of {_database()}, by total time"), "", figures, "", texts)
     if more := report["statement_count"] - len(report["statements"]):
         print(f"and {more:,} more; --limit shows them")
 
@@ -66,4 +66,8 @@ def _print_statements(report: dict[str, Any]) -> None:
 def reset(url: str) -> None:
     if unreachable := request(url, "DELETE", _PATH)["unreachable"]:
         raise CommandFailed(f"no response from {names(unreachable)}; the other servers are reset")
-    print("the statement statistics are reset")
+    print(f"the statistics of the statements that you may see in {_database()} are reset")
+
+
+def _database() -> str:
+    return f"database {database() or 'neo4j'}"

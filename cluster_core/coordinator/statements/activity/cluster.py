@@ -90,6 +90,10 @@ class ClusterActivity:
             for one in wanted
         ]
 
+    def peers(self) -> list[NodeId]:
+        """Return the other members, whether or not they are up."""
+        return sorted(set(self._members()) - {self.local.node_id})
+
     async def ask_peers(
         self, method: Method[RequestT, T], request: RequestT, timeout_s: float = RESPONSE_S_MAX
     ) -> tuple[list[T], list[NodeId]]:
@@ -104,7 +108,7 @@ class ClusterActivity:
             except KotobaError:
                 unreachable.append(peer)
 
-        await asyncio.gather(*map(ask, sorted(set(self._members()) - {self.local.node_id})))
+        await asyncio.gather(*map(ask, self.peers()))
         return found, sorted(unreachable)
 
     async def _serve_list(

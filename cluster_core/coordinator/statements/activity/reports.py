@@ -93,7 +93,9 @@ class StatementReports:
     async def advice(
         self, indexes_of: Callable[[str], IndexTable | None]
     ) -> dict[str, tuple[list[IndexAdvice], float]]:
-        """Return each database's advice, and the milliseconds of all its statements."""
+        """Return each database's advice, and the milliseconds of all its statements, without
+        the scans for which an index has been declared since.
+        """
         selection = _Selection(None, None)
         tables, _ = await self._activity.ask_peers(_READ, selection, _ADVICE_S_MAX)
         tables.append(self._read(selection))
@@ -101,11 +103,14 @@ class StatementReports:
         for table in tables:
             for entry in table.entries:
                 entries[entry.database].append(entry)
-        return {
-            name: (_advice(own, indexes), _ms(sum(table.total_s.get(name, 0) for table in tables)))
-            for name, own in sorted(entries.items())
-            if (indexes := indexes_of(name)) is not None
-        }
+        found = {}
+        for name, own in sorted(entries.items()):
+            if (indexes := indexes_of(name)) is not None:
+                advice = _advice(own, indexes)
+                scans_s = sum(miss.saved_s for entry in own for miss in entry.misses)
+                other_s = sum(table.total_s.get(name, 0) for table in tables) - scans_s
+                found[name] = advice, _ms(other_s) + sum(each.saved_ms for each in advice)
+        return found
 
     async def reset(self, client: ClientInfo, database: str) -> list[str]:
         """Forget the statements that ``client`` may see. Return the servers that did not answer."""

@@ -17,7 +17,7 @@ from collections.abc import (
 from contextlib import contextmanager
 from typing import Any, Final, cast
 
-from msgspec.structs import asdict, astuple
+from msgspec.structs import asdict
 
 from cluster_core.columns.arrays import Spend
 from cluster_core.columns.data_file import CacheFailed
@@ -30,7 +30,7 @@ from cluster_core.common.deployment import Deployment
 from cluster_core.common.statement_statistics import StatementStatistics
 from cluster_core.common.statement_usage import Usage
 from cluster_core.common.time_slice import TimeSlice, in_slices
-from cluster_core.common.types import Digest, EntityId, id_of
+from cluster_core.common.types import Digest, EntityId, id_of, name_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -573,7 +573,9 @@ class SnapshotStore:
         return declared
 
     async def with_reads(self, indexes: Sequence[Index]) -> list[Index]:
-        since_ms, reads = astuple(await self._context.reads.index_reads.merged())
+        usage, silent = await self._context.reads.index_reads.merged(self._context.activity.peers())
+        self.warning = unreachable_servers(list(map(name_of, silent))) if silent else None
+        since_ms, reads = usage.since_ms, usage.reads
         return [
             index._replace(usage=IndexUse(since_ms, *reads.get(index.id, ()))) for index in indexes
         ]

@@ -304,6 +304,19 @@ async def test_the_advice_is_ranked_and_a_constraint_satisfies_it(titles, monkey
     assert ON_TITLE not in await commands(titles)
 
 
+async def test_the_scans_for_an_index_that_now_exists_do_not_hide_the_next_one(titles):
+    await rows_of(titles, "MERGE (t:Title {rank: 1})")
+    await rows_of(titles, MERGE, title="t1")
+    before = await titles.statement_statistics()
+    await titles.declare_index("Title", "title")
+    ((left,), total_ms) = (await titles.lifecycle.examine()).advice["neo4j"]
+    (spared,) = (advice.saved_ms for advice in before.advice if advice.command == ON_TITLE)
+    assert (left.index, total_ms) == (
+        "Title.rank",
+        pytest.approx(before.total_ms - spared, abs=0.1),
+    )
+
+
 @pytest.mark.usefixtures("patient_statements")
 async def test_a_lookup_that_the_column_cache_serves_gets_no_advice(cluster):
     await rows_of(cluster, "UNWIND range(1, 2000) AS i CREATE (:Title {title: 't' + i})")
