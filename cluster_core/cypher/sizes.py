@@ -17,7 +17,7 @@ from typing import Final, TypeVar
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
-from cluster_core.graph.model.float_lists import is_float_list
+from cluster_core.graph.model.float_lists import is_vector
 
 __all__ = [
     "DEPTH_MAX",
@@ -146,7 +146,7 @@ def weight(value: Datum) -> int:
     for _ in range(DEPTH_MAX):
         total += ITEM_BYTES * sum(map(len, level))
         require_room(total)
-        level = [each for each in level if type(each) is not list or not is_float_list(each)]
+        level = [each for each in level if type(each) is not list or not is_vector(each)]
         items = list(chain.from_iterable(map(_contents, level)))
         kinds = set(map(type, items))
         if not kinds.isdisjoint(_TEXTS):

@@ -42,7 +42,7 @@ from libipld import decode_dag_cbor, encode_dag_cbor
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest
 from cluster_core.graph.model.cid import PREFIX
-from cluster_core.graph.model.float_lists import is_float_list
+from cluster_core.graph.model.float_lists import is_float_list, is_vector
 from cluster_core.graph.model.non_finite import NON_FINITE, has_non_finite, non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Temporal, from_stored_text
@@ -85,6 +85,7 @@ _TARGET_HEAD: Final = b"\x66target" + _LINK_HEAD
 
 _LABELS_CACHED: Final = 256
 _SIMPLE: Final = frozenset((str, int, bool))
+_NEGATIVE_ZERO: Final = dumps(-0.0)
 _read_id: Final = Struct(">Q").unpack_from
 
 NODE_NONCE: Final = slice(18, 18 + NONCE_BYTES)
@@ -183,19 +184,19 @@ def _encode_labels(labels: tuple[str, ...]) -> bytes:
 def encode_properties(properties: dict[str, Value]) -> bytes:
     """Encode properties as a first block stores them: without nulls."""
     values = properties.values()
-    if _SIMPLE.issuperset(map(type, values)) or all(map(_is_canonical, values)):
+    if (are_simple := _SIMPLE.issuperset(map(type, values))) or all(map(_is_common, values)):
         try:
-            return encode_dag_cbor(properties)
+            encoded = encode_dag_cbor(properties)
+            if are_simple or encoded.find(_NEGATIVE_ZERO) < 0:
+                return encoded
         except ValueError:
             pass  # NaN or an infinity, or an invalid value, which validation reports
     return encode_content(present(properties))
 
 
-def _is_canonical(value: Any) -> bool:
-    """Return True if libipld encodes ``value`` as a block does, or raises. A zero may be -0.0."""
-    if type(value) is list:
-        return is_float_list(value) and all(value)
-    return type(value) in _SIMPLE or (type(value) is float and value != 0)
+def _is_common(value: Any) -> bool:
+    """Return True if libipld encodes ``value`` as a block does, except for -0.0, or raises."""
+    return type(value) in _SIMPLE or type(value) is float or is_vector(value)
 
 
 def encode_columns(columns: Mapping[str, Sequence[Any]], count: int) -> list[bytes]:

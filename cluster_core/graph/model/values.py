@@ -25,6 +25,7 @@ import msgspec
 
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import any_cid_text, is_cid, parse_any_cid
+from cluster_core.graph.model.float_lists import is_float_list
 from cluster_core.graph.model.non_finite import NON_FINITE, has_non_finite, non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Temporal, from_stored_text, from_text
@@ -138,7 +139,7 @@ def problem_of(value: object) -> str | None:
         return check(value)
     if type(value) is not list:
         return f"{type(value).__name__} is not a supported value type"
-    if are_plain(value):
+    if is_float_list(value) or are_plain(value):
         return None
     for index, item in enumerate(value):
         why = _problem_of_item(item)

@@ -13,7 +13,7 @@ from cluster_core.errors import TooLarge
 from cluster_core.graph.model.blocks import (
     present,
 )
-from cluster_core.graph.model.float_lists import is_float_list
+from cluster_core.graph.model.float_lists import is_vector
 from cluster_core.graph.model.values import (
     Problem,
     Value,
@@ -114,7 +114,7 @@ def _size_of(properties: Mapping[str, Any]) -> tuple[int, int]:
             texts += len(value)
         elif kind is list:
             items += len(value)
-            if not is_float_list(value):
+            if not is_vector(value):
                 texts += sum(len(item) for item in value if type(item) in _TEXTS)
     return items, texts
 

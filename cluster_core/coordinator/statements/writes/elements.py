@@ -21,11 +21,10 @@ from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.entities import Entity, Vertex
-from cluster_core.graph.model.float_lists import is_float_list
+from cluster_core.graph.model.float_lists import is_vector
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
-from cluster_core.graph.requests.operations import CreateNode
-from cluster_core.graph.requests.validation import values_in
+from cluster_core.graph.requests.validation import count_values
 from cluster_core.scan.scatter_gather import CHUNK
 
 __all__ = ["Elements", "identity_of", "is_new", "weight_of_all", "weight_of_short"]
@@ -45,9 +44,15 @@ def weight_of(properties: dict[str, Value] | None) -> int:
         return 0
     if are_short(properties.values()):
         return weight_of_short(properties)
-    floats = sum(len(it) for it in properties.values() if type(it) is list and is_float_list(it))
-    values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
-    return _WEIGHT_OF_WORK * ((values - floats) // 10 + floats // 40 + text // 4096)
+    return _measured(properties)[0]
+
+
+def _measured(properties: dict[str, Value]) -> tuple[int, int]:
+    """Return the weight of properties that are not all short, and the bytes of their text."""
+    others = {name: value for name, value in properties.items() if not is_vector(value)}
+    values = count_values(others) + len(properties) - len(others)
+    floats, text = count_values(properties) - values, property_text_bytes(others)
+    return _WEIGHT_OF_WORK * (values // 10 + floats // 40 + text // 4096), text
 
 
 def weight_of_short(properties: dict[str, Value]) -> int:
@@ -146,11 +151,15 @@ class Elements:
 
     def weigh_properties(self, properties: dict[str, Value], sign: Literal[1, -1] = 1) -> None:
         """Account for retaining ``properties``, or with a ``sign`` of -1 for dropping them."""
-        if weight := weight_of(properties):
+        if are_short(properties.values()):
+            weight, text_bytes = weight_of_short(properties), 0
+        else:
+            weight, text_bytes = _measured(properties)
+        if weight:
             self.weigh(sign * weight)
             self._weighing.work += weight
-            if not are_short(properties.values()):  # a weight has only half of the text
-                self.account.add(sign * (property_text_bytes(properties) // 2))
+            if text_bytes:  # a weight has only half of the text
+                self.account.add(sign * (text_bytes // 2))
 
     def of(self, entity: Entity) -> Element:
         """Return the element for a record of the snapshot."""

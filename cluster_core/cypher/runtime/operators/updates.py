@@ -32,6 +32,7 @@ from cluster_core.cypher.runtime.pipeline import (
     batched,
 )
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
+from cluster_core.graph.model.float_lists import is_vector
 from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.values import Value
 
@@ -82,7 +83,7 @@ class Creation:
     ) -> dict[str, Value]:
         """Return ``given`` if a new element can have these properties."""
         try:
-            properties = _storable(run, given)
+            properties = _storable(run, given, is_key=self.merging)
         except CypherError as error:
             raise _located(error, new) from None
         if self.merging and any(map(equals_nothing, properties.values())):
@@ -146,7 +147,10 @@ def _located(error: CypherError, new: NewNode | NewRelationship) -> CypherError:
     return error if new.properties is None else error.at(new.properties.start)
 
 
-def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:
+def _storable(
+    run: ExecutionContext, properties: Datum, *, is_key: bool = False
+) -> dict[str, Value]:
+    """The items of a vector are left to the write buffer, unless it is first used as a key."""
     if type(properties) is not dict:
         found = "null" if properties is None else kind_of(properties)
         raise type_error(f"properties must be a map, not {found}")
@@ -154,7 +158,9 @@ def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:
         run.work += len(properties) // 2
         return properties
     run.work += run.handle(properties) // 64
-    return {key: stored(value) for key, value in properties.items()}
+    return {
+        key: it if not is_key and is_vector(it) else stored(it) for key, it in properties.items()
+    }
 
 
 class Setting(NamedTuple):
