@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import Final
 
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import Digest, EntityId, GroupId, group_of
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.graph.indexes.definitions import IndexState, decode_definition
-from cluster_core.graph.indexes.unique import DROPPED, index_of, lock_of
+from cluster_core.graph.indexes.unique import DROPPED, indexes_of, lock_of
 from cluster_core.graph.model.records import (
     VERTEX,
     is_first_version,
@@ -126,7 +127,7 @@ async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
         result.digests += [owner or None for owner in found]
         await work.spend(len(found))
     # A state only moves forward, so an index that is still maintained now was so all along.
-    for group, index in dict.fromkeys(zip(groups, map(index_of, task.keys), strict=True)):
+    for group, index in product(dict.fromkeys(groups), indexes_of(task.keys)):
         if is_dropped(work.engine, group, index):
             raise Unavailable(DROPPED)
     if task.with_records and len(task.keys) <= _BURST:

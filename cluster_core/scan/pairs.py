@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import islice
+from operator import itemgetter
 from typing import Final
 
 from cluster_core.common.time_slice import in_chunks
@@ -40,8 +41,8 @@ async def edges_between(
             await together([_read_one(gather, pair, label, found) for pair in some])
         return found
     served: dict[NodeId, list[Pair]] = {}
-    for pair in pairs:
-        served.setdefault(gather.node_of(gather.home(pair[0])), []).append(pair)
+    for pair, home in zip(pairs, gather.homes(map(itemgetter(0), pairs)), strict=True):
+        served.setdefault(gather.node_of(home), []).append(pair)
     await together([_read_all(gather, node, some, label, found) for node, some in served.items()])
     return found
 

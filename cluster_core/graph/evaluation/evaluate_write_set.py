@@ -25,7 +25,7 @@ from cluster_core.graph.evaluation.parts import Change, View, WriteSet
 from cluster_core.graph.evaluation.write_set_builder import index_ids
 from cluster_core.graph.indexes.constraints import check_record
 from cluster_core.graph.indexes.definitions import IndexState, entry_keys, indexed_names
-from cluster_core.graph.indexes.unique import index_of, is_edge_owner
+from cluster_core.graph.indexes.unique import indexes_of, is_edge_owner
 from cluster_core.graph.model.records import EDGE, record_entity, record_labels, record_properties
 from cluster_core.storage import keys
 
@@ -132,7 +132,7 @@ def _change_keys(part: WriteSet, view: LeaderView) -> Writes:
     prefix = keys.unique(view.group, b"")
     entries = [prefix + one.key for one in part.key_changes]
     used = view.newest_each(entries)
-    indexes = map(view.definition, {index_of(one.key) for one in part.key_changes})
+    indexes = map(view.definition, indexes_of([one.key for one in part.key_changes]))
     are_ready = all(index and index.state is IndexState.READY for index in indexes)
     writes: Writes = []
     for entry, one in zip(entries, part.key_changes, strict=True):

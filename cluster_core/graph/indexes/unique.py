@@ -18,10 +18,12 @@ A unique index on a relationship type has the same keys, which edges own (``edge
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from hashlib import sha256
+from itertools import groupby, repeat
+from operator import attrgetter, itemgetter
 from types import MappingProxyType
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, EntityId, Name
@@ -38,7 +40,10 @@ __all__ = [
     "edge_indexes",
     "edge_owner",
     "index_of",
+    "indexes_of",
     "is_edge_owner",
+    "keys_in_index",
+    "keys_of_each",
     "lock_of",
     "partition_of_key",
     "replacing",
@@ -54,6 +59,11 @@ UniqueKey = bytes
 
 _LITERAL_MAX: Final = 100
 _INDEX_BYTES: Final = 4
+
+_ALWAYS_KEYED: Final = frozenset((int, str))
+_INDEX_PART: Final = itemgetter(slice(_INDEX_BYTES))
+_LABELS: Final = attrgetter("labels")
+_PROPERTIES: Final = attrgetter("properties")
 
 _T = TypeVar("_T")
 
@@ -120,6 +130,37 @@ def unique_key(index: int, values: Iterable[Value]) -> UniqueKey | None:
     return name + sha256(hashed).digest()
 
 
+def keys_in_index(index: int, columns: Sequence[Sequence[Value]]) -> list[UniqueKey | None]:
+    """Like :func:`unique_key` for many rows, given as one column for each property."""
+    if len(columns) > 1 or not _ALWAYS_KEYED.issuperset(map(type, columns[0])):
+        return list(map(unique_key, repeat(index), zip(*columns, strict=True)))
+    name = index.to_bytes(_INDEX_BYTES, "big")
+    return [name + sha256(name + part).digest() for part in map(order_key, columns[0])]
+
+
+class _Content(Protocol):
+    @property
+    def labels(self) -> tuple[str, ...] | None: ...
+    @property
+    def properties(self) -> dict[str, Value] | None: ...
+
+
+def keys_of_each(
+    indexes: UniqueIndexes, vertices: Iterable[_Content]
+) -> list[tuple[UniqueKey | None, ...]]:
+    """Return the keys of each loaded vertex in ascending order, with None for each index on its
+    labels in which it has no key.
+    """
+    found: list[tuple[UniqueKey | None, ...]] = []
+    for labels, alike in groupby(vertices, _LABELS):
+        maps, by_index = list(map(_PROPERTIES, alike)), []
+        for index, names in sorted(sum(map(indexes.get, labels, repeat(())), ())):
+            columns = [list(map(dict.get, maps, repeat(name))) for name in names]
+            by_index.append(keys_in_index(index, columns))
+        found += zip(*by_index, strict=True) if by_index else repeat((), len(maps))
+    return found
+
+
 def unused_key(index: int) -> UniqueKey:
     """Return a key of the index that no values hash to."""
     return index.to_bytes(_INDEX_BYTES, "big") + bytes(sha256().digest_size)
@@ -162,11 +203,17 @@ def index_of(key: UniqueKey) -> int:
     return int.from_bytes(key[:_INDEX_BYTES], "big")
 
 
-def lock_of(key: UniqueKey) -> EntityId:
-    """Return the lock id of a key. It shares the space of entity ids; a collision is unlikely and
-    only causes a wait.
-    """
-    return key[_INDEX_BYTES : _INDEX_BYTES + ID_BYTES]
+def indexes_of(keys: Iterable[UniqueKey]) -> list[int]:
+    """Return the distinct indexes of ``keys``."""
+    return list(map(int.from_bytes, dict.fromkeys(map(_INDEX_PART, keys))))
+
+
+lock_of: Final[Callable[[UniqueKey], EntityId]] = itemgetter(
+    slice(_INDEX_BYTES, _INDEX_BYTES + ID_BYTES)
+)
+"""Returns the lock id of a key. It shares the space of entity ids; a collision is unlikely and only
+causes a wait.
+"""
 
 
 def partition_of_key(key: UniqueKey, partitions: Partitions) -> int:

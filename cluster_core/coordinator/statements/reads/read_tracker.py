@@ -7,9 +7,10 @@ of them takes their place.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain, islice
+from operator import add
 from typing import Final
 
 import msgspec
@@ -25,7 +26,7 @@ from cluster_core.common.types import (
     partition_of_group,
 )
 from cluster_core.graph.evaluation.read_set import PredicateRead, Ranges, ReadSet
-from cluster_core.graph.indexes.unique import UniqueKey, partition_of_key, unused_key
+from cluster_core.graph.indexes.unique import UniqueKey, lock_of, unused_key
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Direction, Where
@@ -132,11 +133,11 @@ class ReadTracker:
         entries.label_sets.update(labels)
         entries.unknown -= len(labels)
 
-    def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
+    def unique_keys(self, wanted: Sequence[UniqueKey]) -> None:
         """Record lookups of keys whose entries must not change."""
-        partitions = self._partitions
-        prefixes = _prefixes(keys.UNIQUE, partitions)
-        self._enter(VERTEX, [prefixes[partition_of_key(key, partitions)] + key for key in wanted])
+        prefixes = _prefixes(keys.UNIQUE, self._partitions)
+        homes = self._partitions.of_each(map(lock_of, wanted))
+        self._enter(VERTEX, list(map(add, map(prefixes.__getitem__, homes), wanted)))
 
     def unique_index(self, index: int, homes: Iterable[Partition]) -> None:
         """Record lookups that found their owners, which the caller reads from ``homes``.

@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
+from itertools import compress, repeat
+from operator import not_
 from typing import Final, TypeVar, cast
 
 from cluster_core.catalog.indexes import IndexTable
@@ -32,7 +34,7 @@ from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import HistoryCollected, NoLeader, OutcomeUnknown, TooLarge
 from cluster_core.graph.indexes.definitions import IndexDefinition
-from cluster_core.graph.indexes.unique import UniqueKey, unique_key
+from cluster_core.graph.indexes.unique import UniqueKey, keys_in_index
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX, record_entity, record_kind
 from cluster_core.graph.model.value_gates import are_points_allowed, check_points
@@ -70,6 +72,8 @@ RANGES_AT_ONCE: Final = 32
 """Concurrent range scans of a lookup by integer ids."""
 LOAD_SIZE_FACTOR: Final = 8
 """Records that are loaded together may take this many times ``query_bytes_max``."""
+UNUSED_KEYS_MAX: Final = 20_000
+"""So many missed unique keys are remembered for the early uniqueness check."""
 _MEASURED_BYTES_MIN: Final = 512
 """The strings of a smaller record are not measured: that would slow down ordinary reads."""
 
@@ -167,6 +171,8 @@ class SnapshotReader:
         self._taking = asyncio.Lock()
         self._gather: _StatementGather | None = None
         self._read_log: ReadLog | None = None
+        self._unused_at: dict[UniqueKey, Timestamp] = {}
+        """The unique keys that a writing statement found unused, with the snapshot's timestamp."""
 
     def begin(self, deadline: float) -> None:
         """Start the next statement, with its own deadline and budgets."""
@@ -377,7 +383,8 @@ class SnapshotReader:
         """Return the vertices that have one of these values in a unique index."""
         gather = await self._reading()
         self._reads.count_index_read(index.id)
-        sought = list(dict.fromkeys(filter(None, map(partial(unique_key, index.id), wanted))))
+        columns = list(zip(*wanted, strict=True)) or [()]
+        sought = list(dict.fromkeys(filter(None, keys_in_index(index.id, columns))))
         known: dict[EntityId, Stored] = {}
         found: Sequence[Digest | None]
         if not self._reads.has_every_partition and (
@@ -392,19 +399,24 @@ class SnapshotReader:
         owners = list(filter(None, found))
         if (tracker := self.read_tracker) is not None:
             if len(owners) < len(found):
-                tracker.unique_keys(key for key, it in zip(sought, found, strict=True) if not it)
+                tracker.unique_keys(unused := list(compress(sought, map(not_, found))))
+                if len(self._unused_at) < UNUSED_KEYS_MAX:
+                    self._unused_at.update(zip(unused, repeat(gather.point.timestamp)))
             tracker.unique_index(index.id, gather.homes(owners))
         vertices = await self.entities(VERTEX, owners, owners, known)
         return cast("list[Vertex]", list(filter(None, vertices)))
 
     async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
         """The owner of each unique key. The commit checks uniqueness, so the keys enter the read
-        set only on a snapshot that may be stale.
+        set only on a snapshot that may be stale. A key that ``MERGE`` has missed is not read again.
         """
-        found = await (await self._reading()).owners(wanted)
+        gather = await self._reading()
+        timestamp, unused_at = gather.point.timestamp, self._unused_at
+        unknown = [key for key in wanted if unused_at.pop(key, None) != timestamp]
+        owners = dict(zip(unknown, await gather.owners(unknown), strict=True)) if unknown else {}
         if self.is_speculative and (tracker := self.read_tracker) is not None:
             tracker.unique_keys(wanted)  # even owned ones: a stale owner is displaced unchanged
-        return found
+        return list(map(owners.get, wanted))
 
     # Entities.
 

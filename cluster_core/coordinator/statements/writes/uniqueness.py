@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
-from operator import is_
 from typing import Final
 
 from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
@@ -25,6 +25,7 @@ from cluster_core.graph.indexes.unique import (
     UniqueKey,
     describe_key,
     index_of,
+    keys_of_each,
     unique_indexes,
     unique_keys,
 )
@@ -32,6 +33,7 @@ from cluster_core.graph.indexes.unique import (
 __all__ = ["UniquenessCheck", "name_duplicate"]
 
 _NODES_PER_TURN: Final = 250
+_COMPARED_PER_TURN: Final = 4_000
 
 
 class UniquenessCheck:
@@ -50,7 +52,7 @@ class UniquenessCheck:
         """The last changed node that had each key. It may have lost the key since."""
 
     async def check(self, elements: Iterable[Element], catalog: IndexTable) -> None:
-        """Raise AlreadyExists if one of ``elements`` is a duplicate under a ready index."""
+        """Raise AlreadyExists if a ready index has a duplicate among the live ``elements``."""
         nodes = [one for one in elements if isinstance(one, Node)]
         written = {label for node in nodes for label in node.labels or ()}
         labels, names = [], set[str]()
@@ -58,7 +60,7 @@ class UniquenessCheck:
             if index.unique:
                 labels.append(index.label)
                 names.update(index.unique)
-        if not labels or (not self._claims and _keep_their_keys(nodes, names)):
+        if not labels or (not self._claims and await _keep_their_keys(nodes, names)):
             return  # without taking a snapshot
         definitions = {one.id: one for one in await self._snapshot_reader.indexes_on(labels)}
         indexes = unique_indexes(definitions.values())
@@ -74,11 +76,11 @@ class UniquenessCheck:
     ) -> tuple[UniqueKey, Digest] | None:
         """A key of ``nodes`` that another node has too, and that node."""
         unclaimed: list[UniqueKey] = []
-        for node in nodes:
+        for node, wanted in zip(nodes, keys_of_each(indexes, nodes), strict=True):
             record = node.record
             # Under a ready index, a node owns the keys that it has in the snapshot.
             owned = unique_keys(indexes, record.labels, record.properties) if record else ()
-            for key in sorted(_keys_of(node, indexes)):
+            for key in filter(None, wanted):
                 holder = self._claims.get(key)
                 self._claims[key] = node
                 if holder is None and key not in owned:
@@ -108,16 +110,17 @@ def name_duplicate(error: AlreadyExists, changed: Iterable[Element]) -> None:
             error.extra["key"] = describe_key(names, values)
 
 
-def _keep_their_keys(nodes: Sequence[Node], names: set[str]) -> bool:
-    """Return True if a few stored nodes still have their labels and these properties."""
-    if len(nodes) > _NODES_PER_TURN:
-        return False
-    for node in nodes:
+async def _keep_their_keys(nodes: Sequence[Node], names: set[str]) -> bool:
+    """Return True if all nodes are stored, and still have their labels and these properties."""
+    for count, node in enumerate(nodes, 1):
         record, properties = node.record, node.properties or {}
         if record is None or node.labels != record.labels:
             return False
-        if not all(map(is_, map(properties.get, names), map(record.properties.get, names))):
-            return False
+        for name in names:
+            if properties.get(name) is not record.properties.get(name):
+                return False
+        if not count % _COMPARED_PER_TURN:
+            await give_way()
     return True
 
 
