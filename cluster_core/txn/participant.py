@@ -37,7 +37,7 @@ from cluster_core.graph.evaluation.parts import (
     PutEdge,
     PutEdgeIn,
     WriteSet,
-    encode_change,
+    encode_changes,
     guards_of,
     locks_of,
 )
@@ -223,7 +223,7 @@ def make_intent(
         locks=locks,
         writes=evaluated.writes,
         pointers=evaluated.pointers,
-        changes=[(id_of(change.entity), encode_change(change)) for change in evaluated.changes],
+        changes=encode_changes(evaluated.changes),
         detach=detach,
         read_set=read_set,
     )

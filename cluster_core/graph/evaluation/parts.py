@@ -68,6 +68,7 @@ __all__ = [
     "changed_labels",
     "decode_change",
     "encode_change",
+    "encode_changes",
     "guards_of",
     "locks_of",
     "locks_of_write_sets",
@@ -471,6 +472,7 @@ class _StoredChange(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 _OPERATIONS: Final[tuple[OperationName, ...]] = get_args(OperationName)
+_CODES: Final = {name: code for code, name in enumerate(_OPERATIONS)}
 _KINDS: Final = [EDGE if name.endswith("edge") else VERTEX for name in _OPERATIONS]
 _encode_stored_change: Final = msgspec.msgpack.Encoder().encode
 _decode_stored_change: Final = msgspec.msgpack.Decoder(_StoredChange).decode
@@ -478,15 +480,18 @@ _decode_stored_change: Final = msgspec.msgpack.Decoder(_StoredChange).decode
 
 def encode_change(change: Change) -> bytes:
     """Encode the value of a CHANGE key."""
-    version = b"" if change.version in (None, change.entity) else change.version
-    stored = _StoredChange(
-        _OPERATIONS.index(change.op),
-        change.entity[ID_BYTES:],
-        change.labels,
-        change.before,
-        version or b"",
-    )
-    return _encode_stored_change(stored)
+    return encode_changes((change,))[0][1]
+
+
+def encode_changes(changes: Iterable[Change]) -> list[tuple[EntityId, bytes]]:
+    """Return the id of each changed entity, with the value of its CHANGE key."""
+    encoded = []
+    for change in changes:
+        entity, version = change.entity, change.version
+        version = version if version and version != entity else b""
+        stored = _CODES[change.op], entity[ID_BYTES:], change.labels, change.before, version
+        encoded.append((entity[:ID_BYTES], _encode_stored_change(stored)))
+    return encoded
 
 
 def decode_change(entity: EntityId, value: bytes) -> Change:

@@ -9,8 +9,12 @@ and ``evaluate.py`` produce for the same operations.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, islice
+from operator import attrgetter, itemgetter
 from typing import Final
+
+import msgspec
 
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import (
@@ -21,7 +25,6 @@ from cluster_core.common.types import (
     Partition,
     Timestamp,
     group_of,
-    partition_of_group,
 )
 from cluster_core.errors import AlreadyExists, NameTaken
 from cluster_core.graph.evaluation.parts import Change, ChangeKey, WriteSet, between_lock
@@ -31,6 +34,7 @@ from cluster_core.graph.indexes.unique import (
     UniqueIndexes,
     UniqueKey,
     edge_owner,
+    keys_of_each,
     lock_of,
     unique_keys,
 )
@@ -49,8 +53,23 @@ BYTES_PER_ENTITY: Final = 2_048
 
 _TOMBSTONE: Final = b""
 
-_Open = tuple[WriteSet, GroupId, bytes]
-"""A write set that has room, its group, and the prefix of that group's ENTITY keys."""
+_DIGEST: Final = attrgetter("digest")
+_KEY: Final = attrgetter("key")
+_SOURCE: Final = attrgetter("source")
+_TARGET: Final = attrgetter("target")
+_WITHOUT_ID: Final = itemgetter(slice(-ID_BYTES))
+
+
+class _Open(msgspec.Struct):
+    """The last write set of a partition, with the key prefixes that its entities share."""
+
+    write_set: WriteSet
+    group: GroupId
+    entities: bytes
+    """The prefix of ENTITY keys."""
+    room: int
+    labelled: dict[tuple[int, tuple[str, ...]], list[bytes] | None] = {}
+    """By kind and labels, the prefixes of the label entries; None if a property is indexed too."""
 
 
 def index_ids(label: str, indexes: Indexes, *unique: UniqueIndexes) -> list[int]:
@@ -61,6 +80,9 @@ def index_ids(label: str, indexes: Indexes, *unique: UniqueIndexes) -> list[int]
 
 class WriteSetBuilder:
     """Collects the write sets of a statement whose snapshot is ``since``.
+
+    Entities come in batches of one kind, each with its record. The write sets do not depend on how
+    the batches are cut.
 
     Each entity is given at most once. A new vertex must precede its edges, and a deleted vertex
     must follow them.
@@ -84,100 +106,117 @@ class WriteSetBuilder:
         self._partitions = partitions
         self._entities_max = min(entities_max, ENTITIES_MAX)
         self._open: dict[Partition, _Open] = {}
-        self._room = dict.fromkeys(partitions, 0)
         self._created: set[bytes] = set()
         self._deleted_halves: defaultdict[EntityId, int] = defaultdict(int)
         self._givers: defaultdict[UniqueKey, list[Digest]] = defaultdict(list)
         self._takers: dict[UniqueKey, Digest] = {}
 
-    def create_vertex(self, vertex: Vertex, record: bytes) -> None:
-        """Raises NameTaken, or AlreadyExists if another vertex takes one of its unique keys."""
-        digest, labels = vertex.digest, vertex.labels
-        into, _, _ = self._create(digest[:ID_BYTES], VERTEX, vertex, labels, record)
-        into.changes.append(Change("create_node", digest, vertex.version, labels))
-        for key in self._keys_of(vertex):
-            self._take(key, digest)
+    def create_vertices(self, vertices: Sequence[Vertex], records: Sequence[bytes]) -> None:
+        """Raises NameTaken, or AlreadyExists if two vertices take the same unique key."""
+        homes = self._partitions.of_each(map(_DIGEST, vertices))
+        taken = keys_of_each(self._unique_indexes, vertices)
+        for vertex, record, home, unique in zip(vertices, records, homes, taken, strict=True):
+            digest, labels = vertex.digest, vertex.labels
+            into = self._create(home, VERTEX, vertex, labels, record).write_set
+            into.changes.append(Change("create_node", digest, vertex.version, labels))
+            for key in unique:
+                if key:
+                    self._take(key, digest)
 
-    def create_edge(self, edge: Edge, record: bytes) -> None:
-        """Raises NameTaken, or AlreadyExists if another edge takes one of its unique keys."""
-        label, name = edge.label, edge.digest[:ID_BYTES]
-        source, target = edge.source[:ID_BYTES], edge.target[:ID_BYTES]
-        into, group, entities = self._create(source, EDGE, edge, (label,), record)
-        into.changes.append(Change("create_edge", edge.digest, edge.version, (label,)))
-        into.writes.append((keys.out_edge(group, source, label, target, name), PRESENT))
-        into.shared_locks.extend((source, target, between_lock(label, edge.source, edge.target)))
-        if (key := entities + source) not in self._created:
-            into.unchanged.append(key)
+    def create_edges(self, edges: Sequence[Edge], records: Sequence[bytes]) -> None:
+        """Raises NameTaken, or AlreadyExists if two edges take the same unique key."""
+        homes = self._partitions.of_each(chain(map(_SOURCE, edges), map(_TARGET, edges)))
+        for edge, record, home, far in zip(
+            edges, records, homes, homes[len(edges) :], strict=False
+        ):
+            label, name = edge.label, edge.digest[:ID_BYTES]
+            source, target = edge.source[:ID_BYTES], edge.target[:ID_BYTES]
+            opened = self._create(home, EDGE, edge, labels := (label,), record)
+            into = opened.write_set
+            into.changes.append(Change("create_edge", edge.digest, edge.version, labels))
+            into.writes.append((keys.out_edge(opened.group, source, label, target, name), PRESENT))
+            into.shared_locks.extend(
+                (source, target, between_lock(label, edge.source, edge.target))
+            )
+            if (key := opened.entities + source) not in self._created:
+                into.unchanged.append(key)
 
-        into, group, entities = self._beside(target)
-        into.writes.append((keys.in_edge(group, target, label, source, name), PRESENT))
-        into.exclusive_locks.append(name)
-        into.shared_locks.extend((source, target))
-        if (key := entities + target) not in self._created:
-            into.unchanged.append(key)
-        if label in self._edge_indexes:
-            self._move(edge_owner(name, source), [], self._keys_of_edge(edge))
+            opened = self._make_room(far)
+            into = opened.write_set
+            into.writes.append((keys.in_edge(opened.group, target, label, source, name), PRESENT))
+            into.exclusive_locks.append(name)
+            into.shared_locks.extend((source, target))
+            if (key := opened.entities + target) not in self._created:
+                into.unchanged.append(key)
+            if label in self._edge_indexes:
+                self._move(edge_owner(name, source), [], self._keys_of_edge(edge))
 
     def _create(
-        self,
-        home: EntityId,
-        kind: int,
-        entity: Entity,
-        labels: tuple[str, ...],
-        record: bytes,
+        self, home: Partition, kind: int, entity: Entity, labels: tuple[str, ...], record: bytes
     ) -> _Open:
-        into, group, entities = opened = self._beside(home)
-        name = entity.digest[:ID_BYTES]
-        key = entities + name
+        opened, name = self._make_room(home, len(record)), entity.digest[:ID_BYTES]
+        into, key = opened.write_set, opened.entities + name
         if key in self._created:
             raise NameTaken("two new entities have the same id; try other nonces")
         self._created.add(key)
-        self._room[partition_of_group(group)] -= len(record) // BYTES_PER_ENTITY
         into.free.append(key)
         into.exclusive_locks.append(name)
         into.writes.append((key, record))
-        for entry in self._entries(into, group, kind, name, labels, entity.properties):
-            into.writes.append((entry, PRESENT))
+        if prefixes := opened.labelled.get((kind, labels)):
+            for prefix in prefixes:
+                into.writes.append((prefix + name, PRESENT))
+        else:
+            for entry in self._entries(opened, kind, name, labels, entity.properties):
+                into.writes.append((entry, PRESENT))
         if entity.version != entity.digest:
-            into.pointers.append((keys.version(group, entity.version), name))
+            into.pointers.append((keys.version(opened.group, entity.version), name))
         return opened
 
-    def update(self, before: Entity, after: Entity, record: bytes) -> None:
-        """Raises AlreadyExists if another entity takes one of the new unique keys."""
-        digest, name = before.digest, before.digest[:ID_BYTES]
-        if isinstance(before, Vertex):
-            assert isinstance(after, Vertex)
-            kind, (into, group, entities) = VERTEX, self._beside(name)
-            change = Change("update_node", digest, after.version, after.labels, before.labels)
-            self._move_keys(before, after)
-        else:
-            kind, (into, group, entities) = EDGE, self._beside(before.source)
-            change = Change("update_edge", digest, after.version, (before.label,), (before.label,))
-            into.shared_locks.extend((before.source[:ID_BYTES], before.target[:ID_BYTES]))
-            if before.label in self._edge_indexes:
-                held, wanted = self._keys_of_edge(before), self._keys_of_edge(after)
-                self._move(edge_owner(name, before.source), held, wanted)
-        key = entities + name
-        into.unchanged.append(key)
-        self._room[partition_of_group(group)] -= len(record) // BYTES_PER_ENTITY
-        into.write_locks.append(name)
-        into.writes.append((key, record))
-        into.pointers.append((keys.version(group, after.version), name))
-        into.changes.append(change)
-        old = self._entries(into, group, kind, name, change.before, before.properties)
-        new = self._entries(into, group, kind, name, change.labels, after.properties)
-        if old != new:
-            into.writes.extend(entry_changes(old, new))
+    def update_all(
+        self, stored: Sequence[Entity], updated: Sequence[Entity], records: Sequence[bytes]
+    ) -> None:
+        """Raises AlreadyExists if two entities take the same unique key."""
+        homes = self._partitions.of_each(
+            map(_DIGEST if type(stored[0]) is Vertex else _SOURCE, stored)
+        )
+        for before, after, record, home in zip(stored, updated, records, homes, strict=True):
+            digest, name = before.digest, before.digest[:ID_BYTES]
+            opened = self._make_room(home, len(record))
+            into, key = opened.write_set, opened.entities + name
+            if isinstance(before, Vertex):
+                assert isinstance(after, Vertex)
+                kind, old, new = VERTEX, before.labels, after.labels
+                into.changes.append(Change("update_node", digest, after.version, new, old))
+                if old != new or not self._keeps_keys(before, after):
+                    self._move(digest, self._keys_of(before), self._keys_of(after))
+            else:
+                kind, old, new = EDGE, (before.label,), (before.label,)
+                into.changes.append(Change("update_edge", digest, after.version, new, old))
+                into.shared_locks.extend((before.source[:ID_BYTES], before.target[:ID_BYTES]))
+                if before.label in self._edge_indexes:
+                    held, wanted = self._keys_of_edge(before), self._keys_of_edge(after)
+                    self._move(edge_owner(name, before.source), held, wanted)
+            into.unchanged.append(key)
+            into.write_locks.append(name)
+            into.writes.append((key, record))
+            into.pointers.append((keys.version(opened.group, after.version), name))
+            if old != new or not opened.labelled.get((kind, old)):
+                left = self._entries(opened, kind, name, old, before.properties)
+                came = self._entries(opened, kind, name, new, after.properties)
+                if left != came:
+                    into.writes.extend(entry_changes(left, came))
 
     def delete_edge(self, name: EntityId, label: str, source: EntityId, target: EntityId) -> None:
         """Delete an edge whose record need not have been read."""
-        into, group, entities = self._beside(source)
-        into.deleted_edges.append(entities + name)
+        opened = self._make_room(self._partitions.of(source))
+        into, group = opened.write_set, opened.group
+        into.deleted_edges.append(opened.entities + name)
         into.writes.append((keys.out_edge(group, source, label, target, name), _TOMBSTONE))
         into.exclusive_locks.append(name)
         into.shared_locks.extend((source, target))
 
-        into, group, _ = self._beside(target)
+        opened = self._make_room(self._partitions.of(target))
+        into, group = opened.write_set, opened.group
         into.writes.append((keys.in_edge(group, target, label, source, name), _TOMBSTONE))
         into.exclusive_locks.append(name)
         into.shared_locks.append(target)
@@ -187,13 +226,13 @@ class WriteSetBuilder:
     def delete_vertex(self, vertex: Vertex) -> None:
         """Delete a vertex. All edges that it had in the snapshot must have been deleted."""
         name, labels = vertex.digest[:ID_BYTES], vertex.labels
-        into, group, entities = self._beside(name)
-        key = entities + name
+        opened = self._make_room(self._partitions.of(name))
+        into, key = opened.write_set, opened.entities + name
         into.unchanged.append(key)
         into.degrees.append((name, self._deleted_halves.pop(name, 0)))
         into.exclusive_locks.append(name)
         into.writes.append((key, _TOMBSTONE))
-        for entry in self._entries(into, group, VERTEX, name, labels, vertex.properties):
+        for entry in self._entries(opened, VERTEX, name, labels, vertex.properties):
             into.writes.append((entry, _TOMBSTONE))
         into.changes.append(Change("delete_node", vertex.digest, None, labels, labels))
         for unique_key in self._keys_of(vertex):
@@ -204,34 +243,37 @@ class WriteSetBuilder:
         if key in self._takers and owner not in self._givers[key]:
             self._givers[key].append(owner)
 
-    def finish(self) -> Iterator[None]:
-        """Add the net change of each unique key. Yields after each, so the caller can pause."""
-        for key, taker in self._takers.items():
-            self._change_key(ChangeKey(key, tuple(self._givers.pop(key, ())), taker))
-            yield
-        for key, givers in self._givers.items():
-            self._change_key(ChangeKey(key, tuple(givers)))
-            yield
+    def finish(self, batch_size: int) -> Iterator[int]:
+        """Add the net change of each unique key. Yields the size of each batch, for a pause."""
+        givers = self._givers
+        taken = (ChangeKey(key, (*givers.pop(key, ()),), by) for key, by in self._takers.items())
+        while batch := list(islice(taken, batch_size)):
+            yield self._change_keys(batch)
+        freed = map(ChangeKey, givers, map(tuple, givers.values()))
+        while batch := list(islice(freed, batch_size)):
+            yield self._change_keys(batch)
 
-    def _change_key(self, change: ChangeKey) -> None:
-        into, _, _ = self._beside(lock := lock_of(change.key))
-        into.key_changes.append(change)
-        into.exclusive_locks.append(lock)
+    def _change_keys(self, changes: list[ChangeKey]) -> int:
+        locks = list(map(lock_of, map(_KEY, changes)))
+        for change, lock, home in zip(changes, locks, self._partitions.of_each(locks), strict=True):
+            into = self._make_room(home).write_set
+            into.key_changes.append(change)
+            into.exclusive_locks.append(lock)
+        return len(changes)
 
     def _keys_of(self, vertex: Vertex) -> list[UniqueKey]:
         if not self._unique_indexes:
             return []
         return sorted(unique_keys(self._unique_indexes, vertex.labels, vertex.properties))
 
-    def _move_keys(self, before: Vertex, after: Vertex) -> None:
-        if before.labels == after.labels and all(
-            before.properties.get(name) is after.properties.get(name)
-            for label in before.labels
-            for _, names in self._unique_indexes.get(label, ())
-            for name in names
-        ):
-            return
-        self._move(before.digest, self._keys_of(before), self._keys_of(after))
+    def _keeps_keys(self, before: Vertex, after: Vertex) -> bool:
+        """Return True if no value under a unique index was replaced. The labels are equal."""
+        for label in before.labels:
+            for _, names in self._unique_indexes.get(label, ()):
+                for name in names:
+                    if before.properties.get(name) is not after.properties.get(name):
+                        return False
+        return True
 
     def _keys_of_edge(self, edge: Entity) -> list[UniqueKey]:
         assert isinstance(edge, Edge)
@@ -251,28 +293,32 @@ class WriteSetBuilder:
 
     def _entries(
         self,
-        into: WriteSet,
-        group: GroupId,
+        opened: _Open,
         kind: int,
         name: EntityId,
         labels: tuple[str, ...],
         properties: Mapping[str, Value],
     ) -> list[bytes]:
-        """Return an entity's index entries, and record in ``into`` which indexes were assumed."""
-        for label in labels:
-            if label not in into.indexes:
-                into.indexes[label] = index_ids(
+        """Return an entity's index entries, and record which indexes the write set assumes."""
+        entries = entry_keys(opened.group, kind, name, labels, properties, self._indexes)
+        if (kind, labels) not in opened.labelled:
+            for label in labels:
+                opened.write_set.indexes[label] = index_ids(
                     label, self._indexes, self._unique_indexes, self._edge_indexes
                 )
-        return entry_keys(group, kind, name, labels, properties, self._indexes)
+            are_labels = len(entries) == len(labels)
+            opened.labelled[kind, labels] = list(map(_WITHOUT_ID, entries)) if are_labels else None
+        return entries
 
-    def _beside(self, name: bytes) -> _Open:
-        """Make room for one more entity in the partition of a vertex, or of a unique key's lock."""
-        partition = self._partitions.of(name)
-        if self._room[partition] <= 0:
-            self._room[partition] = self._entities_max
+    def _make_room(self, partition: Partition, record_bytes: int = 0) -> _Open:
+        """Return the write set of a partition that takes one more entity, edge half or key."""
+        opened = self._open.get(partition)
+        if opened is None or opened.room <= 0:
             write_set, group = WriteSet(self._since), group_of(partition)
-            self._open[partition] = (write_set, group, keys.table_prefix(group, keys.ENTITY))
+            opened = _Open(
+                write_set, group, keys.table_prefix(group, keys.ENTITY), self._entities_max
+            )
+            self._open[partition] = opened
             self.write_sets.append((partition, write_set))
-        self._room[partition] -= 1
-        return self._open[partition]
+        opened.room -= 1 + record_bytes // BYTES_PER_ENTITY
+        return opened

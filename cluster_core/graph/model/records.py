@@ -63,6 +63,7 @@ __all__ = [
     "decode_records",
     "edge_ends",
     "edge_form",
+    "encode_record",
     "first_record",
     "is_first_version",
     "is_named",
@@ -183,6 +184,44 @@ def next_record(
 ) -> bytes:
     """Encode the record of a later version."""
     return _WHOLE_HEAD.pack(_WHOLE | kind, version, entity, created_at) + block
+
+
+def encode_record(entity: Entity, block: bytes) -> bytes:
+    """Encode the record of a version whose ``block`` was just built by ``blocks.py``.
+
+    The labels then determine where the block is cut, so it need not be parsed.
+    """
+    digest = entity.digest
+    if isinstance(entity, Vertex):
+        kind, (labels, properties_at) = VERTEX, _vertex_layout(entity.labels)
+    else:
+        kind, (labels, properties_at) = EDGE, _edge_layout(entity.label)
+    if entity.version != digest or not labels:
+        return _WHOLE_HEAD.pack(_WHOLE | kind, entity.version, digest, entity.created_at) + block
+    if isinstance(entity, Vertex):
+        head = _FORMS[VERTEX] + digest[ID_BYTES:] + block[NODE_NONCE]
+    else:
+        _, nonce, _, source, _, target, _ = _EDGE_MIDDLE.unpack_from(
+            block, properties_at - _EDGE_MIDDLE.size
+        )
+        head = _FORMS[EDGE] + nonce + source + target
+    return head + labels + block[properties_at:]
+
+
+@lru_cache(maxsize=256)
+def _vertex_layout(labels: tuple[str, ...]) -> tuple[bytes, int]:
+    """Return the labels as a first record has them, with their length, and the offset of the
+    properties in the block. The labels are empty if the block must be stored whole.
+    """
+    block = first_node_block(labels, {}, bytes(NONCE_BYTES))
+    return _cut_node(_MARK, block)[_REST[VERTEX] : -1], len(block) - 1
+
+
+@lru_cache(maxsize=256)
+def _edge_layout(label: str) -> tuple[bytes, int]:
+    """Like :func:`_vertex_layout`, for edges."""
+    block = first_edge_block(label, _MARK, _MARK, {}, bytes(NONCE_BYTES))
+    return _cut_edge(block)[_REST[EDGE] : -1], len(block) - 1
 
 
 def edge_form(label: bytes) -> bytes:

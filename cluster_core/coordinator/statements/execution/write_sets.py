@@ -7,22 +7,26 @@ commits as write sets.
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, Final
 
-from cluster_core.common.time_slice import TimeSlice, in_chunks
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Partition, group_of
 from cluster_core.common.versions import SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
-from cluster_core.coordinator.statements.writes.cid_assignment import require_small
+from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, require_small
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
-from cluster_core.cypher.values import Relationship
+from cluster_core.cypher.values import Element, Relationship
 from cluster_core.errors import AlreadyExists, TooLarge
 from cluster_core.graph.evaluation.parts import WriteSet
 from cluster_core.graph.evaluation.write_set_builder import WriteSetBuilder
-from cluster_core.graph.model.entities import Entity, Vertex
-from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_record
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.records import encode_record
 from cluster_core.graph.model.work import properties_work, record_work
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.txn.items import TransactionItem
@@ -31,8 +35,16 @@ __all__ = ["as_operations", "as_write_sets", "commit_item"]
 
 FORWARDED_CHANGES_MAX: Final = 7
 """A larger transaction prefers a home that this server leads, so that its writes travel once."""
-ENTITIES_PER_TURN: Final = 150
-"""Entities added between yields, at about 15 µs each."""
+ENTITIES_PER_TURN: Final = 200
+"""Entities added between yields, at about 10 µs each."""
+ENTITIES_PER_BATCH: Final = 50
+"""The clock is read after each batch, in case a slice takes longer than estimated."""
+
+_KIND_OF_CHANGE: Final = attrgetter("deleted", "__class__", "record.__class__")
+"""Tells creations, updates and deletions apart, and those of nodes from those of relationships."""
+
+_Progress = tuple[int, int, int]
+"""The work of a batch, in small entities, and the values and bytes that it writes."""
 
 
 async def commit_item(context: StatementContext, store: SnapshotStore) -> TransactionItem | None:
@@ -102,29 +114,19 @@ async def _build(
         edge_indexes,
     )
     time_slice, written_values, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0, 0
-    each_work = ENTITIES_PER_TURN // CREATIONS_PER_TURN if cids.may_search else 1
     deleted: list[Vertex] = []
-    for element in store.changes.touched.values():
-        if not element.deleted:
-            entity, block, values = cids.final_version(element)
-            check_size(block, limits)
-            _add(builder, element.record, entity, block)
-            written_values += values
-            written_bytes += len(block)
-            time_slice.work += (
-                record_work(block) if block else properties_work(entity.properties)
-            ) - 1
-        elif isinstance(element.record, Vertex):
-            deleted.append(element.record)
-        elif isinstance(element, Relationship) and not is_new(element):
-            builder.delete_edge(element.id, element.type, element.source.id, element.target.id)
+    for (are_deleted, _, _), run in groupby(store.changes.touched.values(), _KIND_OF_CHANGE):
+        if are_deleted:
+            batches = _delete(builder, run, deleted)
         else:
-            assert is_new(element)
-        time_slice.work += each_work
-        if time_slice.is_used_up:
-            require_small(written_values, written_bytes, limits)
-            store.account.reserve_commit(written_bytes, len(store.changes.touched))
-            await time_slice.yield_now()
+            batches = _write(builder, run, cids, limits)
+        for work, values, size in batches:
+            written_values, written_bytes = written_values + values, written_bytes + size
+            time_slice.work += work
+            if time_slice.is_used_up:
+                require_small(written_values, written_bytes, limits)
+                store.account.reserve_commit(written_bytes, len(store.changes.touched))
+                await time_slice.yield_now()
     require_small(written_values, written_bytes, limits)
     store.account.reserve_commit(written_bytes, len(store.changes.touched))
     for vertex in deleted:
@@ -133,23 +135,52 @@ async def _build(
     for key, owner in uniqueness.stale_owners.items():
         builder.displace(key, owner)
         await time_slice.spend(1)
-    for some in in_chunks(builder.finish(), ENTITIES_PER_TURN):
-        await time_slice.spend(len(some))
+    for count in builder.finish(ENTITIES_PER_TURN):
+        await time_slice.spend(count // 2)
     return builder.write_sets
 
 
-def _add(builder: WriteSetBuilder, before: Entity | None, after: Entity, block: bytes) -> None:
-    """Add a new entity, or the new version of a stored one if it has one."""
-    if after is before:
-        return
-    kind = VERTEX if isinstance(after, Vertex) else EDGE
-    if after.version == after.digest:
-        record = first_record(kind, after.digest, block)
-    else:
-        record = next_record(kind, after.digest, after.version, after.created_at, block)
-    if before is not None:
-        builder.update(before, after, record)
-    elif isinstance(after, Vertex):
-        builder.create_vertex(after, record)
-    else:
-        builder.create_edge(after, record)
+def _write(
+    builder: WriteSetBuilder, elements: Iterator[Element], cids: CidAssigner, limits: LimitConfig
+) -> Iterator[_Progress]:
+    """Add the final versions of live elements with one kind of change, a batch at a time."""
+    search_work = ENTITIES_PER_TURN // CREATIONS_PER_TURN - 1 if cids.may_search else 0
+    work = ENTITIES_PER_BATCH
+    while work >= ENTITIES_PER_BATCH:
+        stored: list[Any] = []
+        final: list[Any] = []
+        records: list[bytes] = []
+        work = values = size = 0
+        for element in elements:
+            entity, block, count = cids.final_version(element)
+            if block:
+                check_size(block, limits)
+                stored.append(element.record)
+                final.append(entity)
+                records.append(encode_record(entity, block))
+                values, size = values + count, size + len(block)
+            work += search_work + (
+                record_work(block) if block else properties_work(entity.properties)
+            )
+            if work >= ENTITIES_PER_BATCH:
+                break
+        if final and stored[0] is not None:
+            builder.update_all(stored, final, records)
+        elif final:
+            create = builder.create_vertices if type(final[0]) is Vertex else builder.create_edges
+            create(final, records)
+        yield work, values, size
+
+
+def _delete(
+    builder: WriteSetBuilder, elements: Iterable[Element], vertices: list[Vertex]
+) -> Iterator[_Progress]:
+    """Delete stored edges, and collect the stored ``vertices``, which must follow all edges."""
+    for element in elements:
+        if isinstance(element.record, Vertex):
+            vertices.append(element.record)
+        elif isinstance(element, Relationship) and not is_new(element):
+            builder.delete_edge(element.id, element.type, element.source.id, element.target.id)
+        else:
+            assert is_new(element)
+        yield 1, 0, 0

@@ -133,7 +133,8 @@ class CidAssigner:
         nonce = (element.id + origin.seed)[:NONCE_BYTES]  # a nonce search varies only the end
         first: Entity
         if isinstance(element, Relationship):
-            source, target = self.digest_of(element.source), self.digest_of(element.target)
+            source = (element.source.record or self._basis(element.source)).digest
+            target = (element.target.record or self._basis(element.target)).digest
             block = first_edge_block(element.type, source, target, properties, nonce)
             digest = digest_of(block)
             first = Edge(digest, digest, element.type, source, target, properties, 0, 0)
@@ -143,10 +144,9 @@ class CidAssigner:
             if self.may_search and (places := self._places(labels, properties, origin)):
                 operation = CreateNode(labels, properties)
                 made = place_first(operation, places, nonce, self._partitions)
-                nonce, block = made.nonce, made.block
+                nonce, block, digest = made.nonce, made.block, made.digest
             else:
-                block = first_node_block(labels, properties, nonce)
-            digest = digest_of(block)
+                digest = digest_of(block := first_node_block(labels, properties, nonce))
             first = Vertex(digest, digest, labels, properties, 0, 0)
         check_size(block, self._limits)
         self._first[element.id] = (first, nonce, block)
@@ -186,18 +186,21 @@ class CidAssigner:
         if element.record is None and element.id not in self._first and is_new(element):
             first = self._name(element)
             return first, self._first[element.id][2], count_values(first.properties)
-        basis = self._basis(element)
+        basis = element.record or self._basis(element)
         values = count_values(basis.properties) if element.record is None else 0
         if (update := _update(element, basis)) is None:
             return basis, self._first[element.id][2] if element.record is None else b"", values
-        properties, links = element.properties or {}, (basis.digest, basis.version)
+        properties, digest, created_at = element.properties or {}, basis.digest, basis.created_at
+        final: Entity
         if isinstance(basis, Vertex):
             assert isinstance(element, Node)
-            basis = replace(basis, labels=element.labels)
-            block = next_node_block(basis.labels, properties, *links)
+            labels = element.labels or ()
+            block = next_node_block(labels, properties, digest, basis.version)
+            final = Vertex(digest, digest_of(block), labels, properties, created_at, NOT_YET)
         else:
-            block = next_edge_block(basis.label, basis.source, basis.target, properties, *links)
-        final = replace(basis, version=digest_of(block), properties=properties, updated_at=NOT_YET)
+            ends = basis.label, basis.source, basis.target
+            block = next_edge_block(*ends, properties, digest, basis.version)
+            final = Edge(digest, digest_of(block), *ends, properties, created_at, NOT_YET)
         return final, block, values + count_values(update.properties)
 
     def unread_ends(self) -> list[Node]:

@@ -11,14 +11,18 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.statements.execution import retry, transactions, write_sets
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.store import Search
-from cluster_core.errors import AlreadyExists, TooLarge
+from cluster_core.cypher.values import Node
+from cluster_core.errors import AlreadyExists, InvalidRequest, TooLarge
 from cluster_core.graph.evaluation import write_set_builder
 from cluster_core.graph.evaluation.decompose_transaction import decompose_transaction, show, wanted
 from cluster_core.graph.evaluation.evaluate_transaction import evaluate_transaction, locks_of_parts
 from cluster_core.graph.evaluation.parts import guards_of
+from cluster_core.graph.model.blocks import decode_block, digest_of, encode_content
 from cluster_core.graph.model.records import EDGE
 from tests.cluster_core.coordinator.statements.programs import found, perform
+from tests.cluster_core.coordinator.statements.reference_builder import ReferenceBuilder
 from tests.cluster_core.single_node import single_node
 
 CONFIG = ClusterConfig(partition_count=3, limits=LimitConfig(entity_bytes_max=2_000))
@@ -107,6 +111,118 @@ async def test_write_sets_equal_the_evaluated_operations(seed, monkeypatch):
     assert len(compared) >= 20
     for actual, expected in compared:
         assert actual == expected
+
+
+async def built_singly(context, store):
+    """The write sets of the reference builder, from blocks that the general encoder confirms."""
+    touched, uniqueness = store.changes.touched.values(), store.edge_uniqueness()
+    builder = ReferenceBuilder(
+        store.snapshot_reader.timestamp,
+        *context.indexes.cache().maintained(),
+        context.router.partitions,
+        write_set_builder.ENTITIES_MAX,
+        await uniqueness.check(touched),
+    )
+    for element in touched:
+        if not element.deleted:
+            entity, block, _ = store.cids.final_version(element)
+            if block:
+                content = decode_block(block) | {"properties": element.properties}
+                assert (block, digest_of(block)) == (encode_content(content), entity.version)
+            builder.add(element.record, entity, block)
+        elif not (isinstance(element, Node) or is_new(element)):
+            builder.delete_edge(element.id, element.type, element.source.id, element.target.id)
+    for element in touched:
+        if element.deleted and isinstance(element, Node) and element.record:
+            builder.delete_vertex(element.record)
+    for key, owner in uniqueness.stale_owners.items():
+        builder.displace(key, owner)
+    list(builder.finish())
+    return builder.write_sets
+
+
+SCHEMA = [
+    UNIQUE,
+    "CREATE CONSTRAINT FOR (b:B) REQUIRE (b.born, b.v) IS UNIQUE",
+    "CREATE CONSTRAINT FOR ()-[s:S]-() REQUIRE s.born IS UNIQUE",
+    "CREATE INDEX FOR (b:B) ON (b.v)",
+    "CREATE INDEX FOR ()-[t:T]-() ON (t.v)",
+]
+VECTOR = [0.5, -1.5] * 4
+BATCH_VALUES = [
+    *VALUES,
+    *(-0.0, -7, "x" * 3_000, VECTOR * 40),
+    *([*VECTOR, last] for last in (0.0, -0.0, 1, True, "a", float("inf"))),
+]
+LABEL_SETS = [(), ("A",), ("B",), ("A", "B"), ("C", "é" * 20), tuple(f"L{n}" for n in range(25))]
+
+
+async def change_alike(store, random, first):
+    """Make a run of changes of one kind, as a clause does for its rows."""
+    nodes, edges = [
+        sorted(await found(store, Search(of)), key=lambda one: one.properties["born"])
+        for of in ("nodes", "edges")
+    ]
+    kind, labels = random.randrange(4) if nodes else 0, random.choice(LABEL_SETS)
+    for number in range(first, first + random.randrange(1, 10)):
+        value = {"v": random.choice(BATCH_VALUES)}
+        properties = {"born": number, "n": random.choice([number, str(number), -number - 0.5])}
+        if kind == 0:
+            store.create_node(labels, properties | value)
+        elif kind == 1:
+            ends = random.choices(nodes, k=2)
+            store.create_relationship(random.choice("ST"), *ends, properties | value)
+        else:
+            store.set_properties(random.choice(edges if kind == 2 and edges else nodes), value)
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_batches_build_the_write_sets_of_single_entities(seed, monkeypatch):
+    compared, random = [], Random(seed)
+
+    async def comparing(context, store):
+        packed = await write_sets.commit_item(context, store)
+        compared.append((packed.write_sets if packed else [], await built_singly(context, store)))
+        return packed
+
+    monkeypatch.setattr(write_set_builder, "ENTITIES_MAX", [4, 250][seed % 2])
+    monkeypatch.setattr(write_sets, "ENTITIES_PER_BATCH", [50, 50, 9, 1][seed])
+    monkeypatch.setattr(retry, "commit_item", comparing)
+    async with single_node(ClusterConfig(partition_count=3)) as cluster:
+        for statement in [*random.sample(SCHEMA, [0, 5, 5, 2][seed]), "CALL db.awaitIndexes()"]:
+            await cluster.execute_cypher(statement)
+        for turn in range(8):
+
+            async def write(store, turn=turn):
+                random = Random(100 * seed + turn)
+                for number in range(100 * turn, 100 * turn + 80, 20):
+                    await change_alike(store, random, number)
+                    await change(store, random, number + 10)
+
+            await perform(cluster, write)
+    assert len(compared) >= 8
+    for actual, expected in compared:
+        assert actual == expected
+
+
+@pytest.mark.parametrize(
+    "clause", ["CREATE (:V {v: $v})", "MERGE (:V {v: $v})", "CREATE (a) SET a.v = $v"]
+)
+@pytest.mark.parametrize("last", [10**30 + 7, [1.0], {"a": 1.0}])
+async def test_every_item_of_a_vector_is_validated(clause, last):
+    async with single_node(CONFIG) as cluster:
+        with pytest.raises(InvalidRequest):
+            await cluster.execute_cypher(clause, {"v": [*VECTOR, last]})
+
+
+async def test_a_key_that_merge_missed_is_a_duplicate_once_another_node_has_it():
+    async with single_node(CONFIG) as cluster:
+        await cluster.execute_cypher(UNIQUE)
+        await cluster.execute_cypher(BATCH)
+        transaction = cluster.begin_cypher(eager_constraints=True)
+        await transaction.run("UNWIND range(15, 30) AS n MERGE (:A {n: n})")
+        with pytest.raises(AlreadyExists):
+            await transaction.run("MATCH (a:A {n: 1}) SET a.n = 30")
 
 
 @pytest.mark.parametrize(
