@@ -20,6 +20,7 @@ from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 
 __all__ = [
+    "TRANSACTION_ID_BYTES",
     "WIDE_HOLDERS_MAX",
     "WIDE_LOCKS_MIN",
     "Intent",
@@ -31,14 +32,21 @@ __all__ = [
     "is_wide",
 ]
 
+TRANSACTION_ID_BYTES: Final = 16
+"""An intent with a longer id is a segment (``segments.py``)."""
+
 WIDE_LOCKS_MIN: Final = 8
 """An intent with this many locks is *wide*: they are kept together, and not indexed by entity."""
 WIDE_HOLDERS_MAX: Final = 16
 """Every lookup visits all wide intents of its partition, so further ones are indexed after all."""
 ALWAYS_WIDE_LOCKS: Final = 250
 """Except those with this many locks: a new leader may have hundreds of segments to index."""
-EAGER_FOOTPRINT_BYTES: Final = 16 << 10
-"""The footprint of a larger intent is derived at once, since one read may meet thousands."""
+EAGER_SEGMENT_BYTES: Final = 16 << 10
+"""The footprint of a larger segment is derived at once, since one read may meet thousands."""
+EAGER_INTENT_BYTES: Final = 48 << 10
+"""The same for other intents. A transaction has only one in each partition, and most replicas
+resolve it before any read needs its footprint.
+"""
 
 _CHANGE_BYTES: Final = 48
 """The typical size of a change in an intent."""
@@ -120,7 +128,7 @@ class StoredIntent(msgspec.Struct, array_like=True, gc=False):
 
     def footprint(self) -> Footprint:
         changes = [pair.value for pair in _decode_pairs(self.changes)]
-        written = [pair.key for pair in _decode_pairs(self.writes)]
+        written = [pair.key for pair in _decode_keys(self.writes)]
         return Footprint(changes, written, detaches=bool(self.detach))
 
     def committed(self, group: GroupId, commit: Timestamp) -> tuple[list[bytes], list[bytes]]:
@@ -138,14 +146,18 @@ class StoredIntent(msgspec.Struct, array_like=True, gc=False):
         return written, [pair.value for pair in pairs]
 
 
-class _Pair(msgspec.Struct, array_like=True, gc=False):
+class _Key(msgspec.Struct, array_like=True, gc=False):
     key: bytes
+
+
+class _Pair(_Key, array_like=True, gc=False):
     value: bytes
 
 
 encode_intent = msgspec.msgpack.Encoder().encode
 decode_intent = msgspec.msgpack.Decoder(Intent).decode
 decode_stored_intent = msgspec.msgpack.Decoder(StoredIntent).decode
+_decode_keys = msgspec.msgpack.Decoder(list[_Key]).decode
 _decode_pairs = msgspec.msgpack.Decoder(list[_Pair]).decode
 _decode_locks = msgspec.msgpack.Decoder(list[tuple[EntityId, int]]).decode
 
@@ -178,7 +190,9 @@ class IntentIndex:
             self._unlink(before[0])
         self._intents[intent.transaction] = (intent, now)
         self._unlisted[intent.transaction] = intent
-        if intent.written_bytes > EAGER_FOOTPRINT_BYTES:
+        if (size := intent.written_bytes) > EAGER_SEGMENT_BYTES and (
+            size > EAGER_INTENT_BYTES or len(intent.transaction) > TRANSACTION_ID_BYTES
+        ):
             self._footprint(intent)
         if intent.detach:
             self.detaching.add(intent.detach)

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from cluster_core.common.types import GroupId
-from cluster_core.replication.locking.intents import Intent
+from cluster_core.replication.locking.intents import TRANSACTION_ID_BYTES, Intent
 from cluster_core.storage import keys
 
 __all__ = [
@@ -29,8 +29,7 @@ __all__ = [
     "transaction_of",
 ]
 
-_TRANSACTION_ID_BYTES: Final = 16
-_LAST_SEGMENT_ID_BYTES: Final = _TRANSACTION_ID_BYTES + 4
+_LAST_SEGMENT_ID_BYTES: Final = TRANSACTION_ID_BYTES + 4
 
 
 def segment_id(transaction: bytes, number: int, *, is_last: bool) -> bytes:
@@ -49,12 +48,12 @@ def outcome_key(group: GroupId, transaction: bytes) -> bytes:
 
 
 def is_segment(intent_id: bytes) -> bool:
-    return len(intent_id) > _TRANSACTION_ID_BYTES
+    return len(intent_id) > TRANSACTION_ID_BYTES
 
 
 def transaction_of(intent_id: bytes) -> bytes:
     """Return the id of the transaction whose record decides this intent."""
-    return intent_id[:_TRANSACTION_ID_BYTES]
+    return intent_id[:TRANSACTION_ID_BYTES]
 
 
 class SegmentIndex:
