@@ -38,6 +38,8 @@ __all__ = [
 
 VALUES_PER_TURN: Final = 2_000
 """Values between yields, at one to ten microseconds each."""
+_MAP_ITEMS: Final = 2 * VALUES_PER_TURN
+"""The keys and values that are added to a map between yields."""
 DEPTH_MAX: Final = 32
 """Nesting limit for lists and maps from a client."""
 _FLOATS_AT_ONCE: Final = 4_096
@@ -239,7 +241,9 @@ def _unpack(  # noqa: PLR0912, PLR0915 (one loop, as the module explains)
         if not left:
             value = items
             if kind == _MAP:
-                value = (yield from _map_of(items)) if items else {}
+                value = (
+                    _map_of(items) if len(items) <= _MAP_ITEMS else (yield from _long_map(items))
+                )
             elif kind == _STRUCTURE:
                 value = revive(Structure(tag, items))
             kind, tag, left, items = outer.pop()
@@ -326,15 +330,19 @@ def _long_value(
     return str(content, "utf-8")
 
 
-def _map_of(items: list[Any]) -> Generator[None, None, dict[str, Any]]:
+def _map_of(items: list[Any]) -> dict[str, Any]:
     """Build a map from alternating keys and values."""
-    entries: dict[str, Any] = {}
-    step = 2 * VALUES_PER_TURN
-    for start in range(0, len(items), step):
-        if start:
-            yield
-        keys = items[start : start + step : 2]
-        if not {str}.issuperset(map(type, keys)):
+    entries = {}
+    for at in range(0, len(items), 2):
+        if type(key := items[at]) is not str:
             raise Violation("The keys of a map must be strings")
-        entries.update(zip(keys, items[start + 1 : start + step : 2], strict=True))
+        entries[key] = items[at + 1]
+    return entries
+
+
+def _long_map(items: list[Any]) -> Generator[None, None, dict[str, Any]]:
+    entries: dict[str, Any] = {}
+    for start in range(0, len(items), _MAP_ITEMS):
+        entries |= _map_of(items[start : start + _MAP_ITEMS])
+        yield
     return entries
