@@ -25,7 +25,7 @@ from neo4j.exceptions import DriverError, Neo4jError
 
 from tests.simulation.checks.serializability import INITIAL, Transaction, Verdict, check
 
-__all__ = ["Attempt", "Key", "ListAppend", "check_attempts"]
+__all__ = ["MAYBE_COMMITTED", "NOT_COMMITTED", "Attempt", "Key", "ListAppend", "check_attempts"]
 
 _SCHEMA: Final = (
     "CREATE CONSTRAINT FOR (l:Unique) REQUIRE l.number IS UNIQUE",
@@ -39,8 +39,8 @@ _COMMITS_PER_NUMBER: Final = 8
 _CLIENTS_PER_SERVER: Final = 2
 _BEAT_S: Final = 0.2
 """All clients begin on a common beat, which gives much contention in a short history."""
-_NOT_COMMITTED: Final = ("Neo.TransientError.", "Neo.ClientError.Transaction.TransactionTimedOut")
-_MAYBE_COMMITTED: Final = "Neo.DatabaseError.Transaction.TransactionCommitFailed"
+NOT_COMMITTED: Final = ("Neo.TransientError.", "Neo.ClientError.Transaction.TransactionTimedOut")
+MAYBE_COMMITTED: Final = "Neo.DatabaseError.Transaction.TransactionCommitFailed"
 
 
 class Key(NamedTuple):
@@ -126,9 +126,9 @@ class ListAppend:
                 try:
                     _send(driver, attempt, chance)
                 except Neo4jError as error:
-                    if error.code.startswith(_NOT_COMMITTED):
+                    if error.code.startswith(NOT_COMMITTED):
                         attempt.may_commit = False
-                    elif error.code != _MAYBE_COMMITTED:
+                    elif error.code != MAYBE_COMMITTED:
                         raise
                 except DriverError:  # the server is down
                     pass

@@ -19,6 +19,7 @@ from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.documents import ROOT
 from tests.prerequisites import missing
+from tests.process.batch_writes import BatchWrites
 from tests.process.list_append import ListAppend
 from tests.process.recorded import Recorder
 from tests.seeds import reported_seed
@@ -218,13 +219,14 @@ def test_mixed_releases_are_strictly_serializable_under_faults(previous_release,
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
     _, current = start_from(previous_release, cluster)
     addresses = {name: node.bolt_address for name, node in cluster.nodes.items()}
-    workload = ListAppend(addresses, reported_seed())
+    workload, batches = ListAppend(addresses, reported_seed()), BatchWrites(addresses)
 
     def commit_at(servers):
-        before = workload.commits()
+        before, batches_before = workload.commits(), batches.commits()
 
         def have_committed():
-            return all(workload.commits()[name] >= before[name] + 4 for name in servers)
+            appends, batched = workload.commits() - before, batches.commits() - batches_before
+            return all(appends[name] >= 4 and batched[name] for name in servers)
 
         eventually(have_committed, PATIENCE_S, f"commits at {sorted(servers)}")
 
@@ -248,7 +250,7 @@ def test_mixed_releases_are_strictly_serializable_under_faults(previous_release,
 
     with cluster:
         cluster.wait_settled(PATIENCE_S)
-        with workload.running():
+        with batches.running(), workload.running():
             for name in ("node1", "node2"):
                 upgrade(name)
                 survive_faults_of(name, "node3")
@@ -256,6 +258,7 @@ def test_mixed_releases_are_strictly_serializable_under_faults(previous_release,
             upgrade("node3")
             until_the_version_rises(cluster)
             survive_faults_of("node1")
+        batches.verify_and_delete()
         workload.verify()
     assert_clean_logs(cluster)
 
