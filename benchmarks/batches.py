@@ -1,0 +1,187 @@
+"""Batch benchmark: the CPU time of all servers for ``UNWIND $rows``, against another release.
+
+    python -m benchmarks.batches --baseline OTHER/.venv/bin
+
+For each partition count, both releases run a cluster of three servers, and take turns with each
+batch. A batch is one managed transaction over Bolt. Its CPU time includes the work that follows the
+response, and excludes what the idle cluster uses in the same time.
+"""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from random import Random
+from statistics import median
+from typing import Annotated, Any, Final
+
+import neo4j
+import typer
+
+from benchmarks.command import say, start
+from benchmarks.usage import cpu_s
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
+
+__all__ = ["STATEMENTS", "Samples", "measure", "report"]
+
+EMBEDDINGS: Final = "embeddings"
+_BY_KEY: Final = "MATCH (c:Customer {id: r.id})"
+STATEMENTS: Final = {
+    "CREATE node": "CREATE (c:Customer {id: r.id, name: r.name, born: 2020})",
+    "MERGE node": "MERGE (c:Customer {id: r.id}) SET c.name = r.name, c.born = 2020",
+    "MERGE relationship": f"{_BY_KEY} MATCH (o:Customer {{id: r.by}}) MERGE (o)-[:REFERRED]->(c)",
+    "SET": f"{_BY_KEY} SET c.born = 2021",
+    EMBEDDINGS: "CREATE (:Document {id: r.id, embedding: r.embedding})",
+}
+"""What follows ``UNWIND $rows AS r``. Each changes one entity for each row."""
+
+DIMENSIONS: Final = 1_536
+ROWS_PER_EMBEDDING: Final = 10
+"""A batch of embeddings has this part of the rows."""
+INITIAL_BATCHES: Final = 10
+WARM_UP_ROUNDS: Final = 2
+_READY_S: Final = 120.0
+_DRAIN_S: Final = 0.25
+"""Intents are resolved, and followers apply them, within this time after the response."""
+_IDLE_S: Final = 2.0
+
+Samples = dict[str, dict[str, list[float]]]
+"""The CPU seconds of each batch, by statement and release."""
+_Rows = list[dict[str, Any]]
+
+
+class _Release:
+    """A running cluster with uniqueness constraints."""
+
+    def __init__(self, cluster: LocalCluster, driver: neo4j.Driver) -> None:
+        self._cluster = cluster
+        self._driver = driver
+        self._idle_share = 0.0
+        for label in ("Customer", "Document"):
+            driver.execute_query(f"CREATE CONSTRAINT FOR (n:{label}) REQUIRE n.id IS UNIQUE")
+        driver.execute_query("CALL db.awaitIndexes()")
+
+    def measure_idle(self) -> None:
+        began, before = time.monotonic(), sum(cpu_s(self._cluster))
+        time.sleep(_IDLE_S)
+        self._idle_share = (sum(cpu_s(self._cluster)) - before) / (time.monotonic() - began)
+
+    def write(self, name: str, rows: _Rows) -> None:
+        text = f"UNWIND $rows AS r {STATEMENTS[name]}"
+        counters = self._driver.execute_query(text, rows=rows).summary.counters
+        changed = (
+            counters.nodes_created or counters.relationships_created or counters.properties_set
+        )
+        if changed != len(rows):
+            raise RuntimeError(f"{name} changed {changed} entities for {len(rows)} rows")
+
+    def cpu_s_of(self, name: str, rows: _Rows) -> float:
+        began, before = time.monotonic(), sum(cpu_s(self._cluster))
+        self.write(name, rows)
+        time.sleep(_DRAIN_S)
+        return sum(cpu_s(self._cluster)) - before - self._idle_share * (time.monotonic() - began)
+
+
+@contextmanager
+def _running(bin_folder: Path | None, partitions: int) -> Iterator[_Release]:
+    port, options = free_run(3), {"partition_count": partitions}
+    with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as folder:
+        cluster = LocalCluster(3, folder=Path(folder), options=options, bolt_port=port)
+        if bin_folder is not None:
+            for node in cluster.nodes.values():
+                node.command[:1] = [str(bin_folder.absolute() / "python"), "-I"]
+        with cluster, neo4j.GraphDatabase.driver(f"bolt://{HOST}:{port}") as driver:
+            cluster.wait_settled(_READY_S)
+            yield _Release(cluster, driver)
+
+
+def _customers(batch: int, size: int) -> _Rows:
+    return [{"id": n, "name": f"customer {n}"} for n in range(batch * size, (batch + 1) * size)]
+
+
+def _round(number: int, size: int) -> dict[str, _Rows]:
+    """Return the rows of each statement. Relationships lead from initial customers to new ones."""
+    random, batch = Random(number), INITIAL_BATCHES + 2 * number
+    created = _customers(batch, size)
+    return {
+        "CREATE node": created,
+        "MERGE node": _customers(batch + 1, size),
+        "MERGE relationship": [
+            {"id": row["id"], "by": random.randrange(INITIAL_BATCHES * size)} for row in created
+        ],
+        "SET": [{"id": row["id"]} for row in created],
+        EMBEDDINGS: [
+            {"id": row["id"], "embedding": [random.uniform(-1, 1) for _ in range(DIMENSIONS)]}
+            for row in created[::ROWS_PER_EMBEDDING]
+        ],
+    }
+
+
+def measure(folders: Mapping[str, Path | None], partitions: int, size: int, rounds: int) -> Samples:
+    """Measure the releases in these bin folders. None stands for this one."""
+    samples: Samples = {name: {release: [] for release in folders} for name in STATEMENTS}
+    with ExitStack() as stack:
+        releases: dict[str, _Release] = {}
+        for release, folder in folders.items():
+            say(f"{partitions} partitions: loading {release}")
+            releases[release] = stack.enter_context(_running(folder, partitions))
+            for batch in range(INITIAL_BATCHES):
+                releases[release].write("CREATE node", _customers(batch, size))
+        for number in range(WARM_UP_ROUNDS + rounds):
+            counted = number - WARM_UP_ROUNDS + 1
+            stage = f"round {counted} of {rounds}" if counted > 0 else "warm-up"
+            say(f"{partitions} partitions: {stage}")
+            for running in releases.values() if counted == 1 else ():
+                running.measure_idle()
+            for name, rows in _round(number, size).items():
+                for release in sorted(releases, reverse=bool(number % 2)):
+                    used_s = releases[release].cpu_s_of(name, rows)
+                    samples[name][release] += [used_s] * (counted > 0)
+    return samples
+
+
+def report(results: Mapping[int, Samples], size: int) -> Iterator[str]:
+    """Yield a table of medians. A ratio is the median over the pairs of consecutive batches."""
+    yield (
+        "| CPU of all servers for a batch | "
+        + " | ".join(f"{n} partitions" for n in results)
+        + " |"
+    )
+    yield "| --- " * (1 + len(results)) + "|"
+    for name in STATEMENTS:
+        title = f"{name}, {size:,} rows"
+        if name == EMBEDDINGS:
+            title = f"{-(-size // ROWS_PER_EMBEDDING):,} embeddings of {DIMENSIONS:,} floats"
+        cells = (_cell(*samples[name].values()) for samples in results.values())
+        yield f"| {title} | {' | '.join(cells)} |"
+
+
+def _cell(current: list[float], baseline: list[float] | None = None) -> str:
+    if baseline is None:
+        return f"{1_000 * median(current):,.0f} ms"
+    ratio = median(new / old for new, old in zip(current, baseline, strict=True))
+    return f"{ratio:.2f} ({_cell(current)} against {_cell(baseline)})"
+
+
+def main(
+    partitions: Annotated[str, typer.Option(help="Comma-separated: a column for each.")] = "12,64",
+    rows: Annotated[int, typer.Option(min=1, help="Rows in a batch.")] = 1_000,
+    rounds: Annotated[int, typer.Option(min=1, help="After two that warm up.")] = 15,
+    baseline: Annotated[
+        Path | None, typer.Option(exists=True, help="The bin folder of another installation.")
+    ] = None,
+) -> None:
+    """Measure the CPU time of batches over Bolt, optionally against another installation."""
+    words = [word.strip() for word in partitions.split(",")]
+    if not all(word.isdecimal() and int(word) for word in words):
+        raise typer.BadParameter("--partitions takes positive numbers, such as 12,64")
+    folders = {"current": None} | ({"baseline": baseline} if baseline else {})
+    results = {count: measure(folders, count, rows, rounds) for count in map(int, words)}
+    print(*report(results, rows), sep="\n")
+
+
+if __name__ == "__main__":
+    start(main)
