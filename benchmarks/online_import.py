@@ -54,15 +54,17 @@ def main(
     if baseline is not None:
         folders["baseline"] = baseline
     costs: dict[str, list[Cost]] = {name: [] for name in folders}
-    for _ in range(rounds):
-        for name, folder in folders.items():
+    for number in range(rounds):
+        for name, folder in sorted(folders.items(), reverse=bool(number % 2)):
             costs[name].append(import_edges(folder, vertices, edges))
             print(f"{name:10} {costs[name][-1].told(edges)}", flush=True)
     if baseline is not None:
         pairs = list(zip(costs["baseline"], costs["current"], strict=True))
         rate = median(old.wall_s / new.wall_s for old, new in pairs)
         cpu = median(old.cpu_s / new.cpu_s for old, new in pairs)
+        servers = median(new.nodes_s / old.nodes_s for old, new in pairs)
         print(f"{rate:.2f} times the baseline's rate; the baseline takes {cpu:.2f} times the CPU")
+        print(f"the servers take {servers:.2f} times the CPU of the baseline's servers")
 
 
 if __name__ == "__main__":
