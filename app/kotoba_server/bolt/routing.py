@@ -63,9 +63,7 @@ async def routing_table(
     ``context``, stands for wildcard addresses.
     """
     name = database_name(requested, principal)
-    is_own = name != DATABASE and await has_graph(
-        cluster, principal, name, is_required=bool(requested)
-    )
+    is_own = await has_graph(cluster, principal, name, is_required=bool(requested))
     ready = await cluster.ready_bolt_addresses()
     holders, leaders = cluster.bolt_addresses_of(name) if is_own else ((), ())
     is_nameless = all(address.startswith(("0.0.0.0:", "[::]:")) for address in ready)

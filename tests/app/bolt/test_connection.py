@@ -500,14 +500,15 @@ async def test_version_4_3_gets_a_plain_agent_and_names_the_database_in_route(po
     ("preferred", "readers", "writers"),
     [(("ab", "b"), "ab", "b"), (("ab", ""), "ab", "ab"), (("", ""), "abc", "abc")],
 )
+@pytest.mark.parametrize("named", [{"db": "shop"}, {"db": "neo4j"}, {}])
 async def test_the_routing_table_prefers_holders_and_leaders(
-    port, database, monkeypatch, preferred, readers, writers
+    port, database, monkeypatch, named, preferred, readers, writers
 ):
     monkeypatch.setattr(database, "find_database", AsyncMock())
     monkeypatch.setattr(database, "ready_bolt_addresses", AsyncMock(return_value=[*"abc"]))
     monkeypatch.setattr(database, "bolt_addresses_of", lambda _: tuple(map(list, preferred)))
     wire = await port.client("reader")
-    wire.say((ROUTE, {}, [], {"db": "shop"}))
+    wire.say((ROUTE, {}, [], named))
     servers = (await wire.next())[1]["rt"]["servers"]
     roles = {entry["role"]: "".join(entry["addresses"]) for entry in servers}
     assert roles == {"ROUTE": "abc", "READ": readers, "WRITE": writers}
