@@ -330,8 +330,7 @@ export interface paths {
         put?: never;
         /**
          * Restore a backup
-         * @description Restores all databases. The cluster must be empty, and its partition count must be that of
-         *     the backup's `neo4j` or a multiple of it.
+         * @description Restores all databases. The cluster must be empty, and may have any partition count.
          *
          *     With `source_database`, or at the path of a database besides `neo4j`, restores only that
          *     database while the others serve. It is created, or else must be empty.

@@ -86,11 +86,6 @@ class RestorePlanner:
         last = chain.backups[-1]
         parts = {name: chain.of(name).backups[-1] for name in chain.databases()}
         own = parts.pop(DEFAULT_NAME, None)
-        if own is not None and partition_count % (had := own.partition_count):
-            raise InvalidRequest(
-                f"the backup has {had} partitions and this cluster has {partition_count}: create a "
-                f"cluster with --partition-count {had}, or a multiple of it"
-            )
         if with_keys and last.accounts != NO_ACCOUNTS:
             self._credentials.require_accounts()
         knows_clients = with_keys if _has_credentials(last) else self._is_open()

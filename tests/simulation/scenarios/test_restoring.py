@@ -124,17 +124,13 @@ def test_an_unrestorable_backup_is_refused_and_changes_nothing() -> None:
     play(0, scenario)
 
 
-@pytest.mark.parametrize(
-    ("partitions", "ago_ms", "told"),
-    [(3, 10_000, "--partition-count 2, or a multiple"), (2, -3_600_000, "in the future")],
-)
-def test_a_backup_has_to_fit_the_cluster(partitions: int, ago_ms: int, told: str) -> None:
+def test_a_backup_from_the_future_is_refused() -> None:
     async def scenario(world: World) -> None:
-        await backed_up(world, ago_ms=ago_ms)
-        with pytest.raises(InvalidRequest, match=told):
+        await backed_up(world, ago_ms=-3_600_000)
+        with pytest.raises(InvalidRequest, match="in the future"):
             await begin(world.nodes[0])
 
-    play(0, scenario, nodes=1, config=replace(SIM_CONFIG, partition_count=partitions))
+    play(0, scenario, nodes=1, config=replace(SIM_CONFIG, partition_count=2))
 
 
 @pytest.mark.parametrize("then", ["mend", "insist"])

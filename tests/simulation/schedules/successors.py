@@ -29,7 +29,12 @@ from tests.simulation.schedules.backups import Archive
 from tests.simulation.schedules.restoring import begin, come_to
 from tests.simulation.schedules.steps import CLOSED_S, ask, at_rest, execute, settle
 
-__all__ = ["REMEMBERS_A_MINUTE", "retry_at_a_successor", "retry_at_more_partitions"]
+__all__ = [
+    "REMEMBERS_A_MINUTE",
+    "retry_at_a_successor",
+    "retry_at_fewer_partitions",
+    "retry_at_more_partitions",
+]
 
 REMEMBERED_S: Final = 60
 
@@ -102,7 +107,16 @@ async def retry_at_a_successor(world: World) -> None:
 
 async def retry_at_more_partitions(world: World) -> None:
     """With more partitions, retries miss their records, so the cluster waits until they expire."""
-    _, _, graph = await _lose_all(world, 2 * world.config.partition_count)
+    await _wait_for_expiry(world, 2 * world.config.partition_count)
+
+
+async def retry_at_fewer_partitions(world: World) -> None:
+    """The same with a count that does not divide the old one."""
+    await _wait_for_expiry(world, world.config.partition_count - 1)
+
+
+async def _wait_for_expiry(world: World, partition_count: int) -> None:
+    _, _, graph = await _lose_all(world, partition_count)
     await begin(world.nodes[1])
     await asyncio.sleep(REMEMBERED_S / 2)
     job = await come_to(world, "waiting", "done")

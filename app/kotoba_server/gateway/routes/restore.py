@@ -66,8 +66,7 @@ async def restore(
     request: Annotated[schemas.RestoreRequest, Body(openapi_examples=schemas.EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """Restores all databases. The cluster must be empty, and its partition count must be that of
-    the backup's `neo4j` or a multiple of it.
+    """Restores all databases. The cluster must be empty, and may have any partition count.
 
     With `source_database`, or at the path of a database besides `neo4j`, restores only that
     database while the others serve. It is created, or else must be empty.
