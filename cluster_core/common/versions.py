@@ -16,6 +16,9 @@ COMPATIBILITY_LEVELS: Final = 10
 NON_FINITE_FLOATS: Final = 10
 """NaN and infinity in blocks (``graph/model/value_gates.py``)."""
 
+REPARTITIONING: Final = 10
+"""A standby may have another partition count, and the cursor of a scan names its count."""
+
 VALIDATION_ROUNDS: Final = 9
 """Leaders validate read sets without a log entry, and queue the writers of an entity."""
 

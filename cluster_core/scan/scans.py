@@ -13,6 +13,7 @@ from msgspec import structs
 
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, NodeId
+from cluster_core.common.versions import REPARTITIONING
 from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.records import EDGE, VERTEX
@@ -86,8 +87,10 @@ async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBui
         last = _position(page[-1].entity, gather) if page else b""
         if not cut and horizon is not None and not query.order_by:
             last = horizon
+        partitions = gather.host.partitions
+        named_count = partitions.count if gather.host.cluster_version() >= REPARTITIONING else 0
         answer.cursor = encode_cursor(
-            query, gather.point.timestamp, _shifted(last, -gather.host.partitions.first)
+            query, gather.point.timestamp, _shifted(last, -partitions.first), named_count
         )
         if len(page) < query.limit:
             answer.bound = bound or "bytes"
@@ -140,7 +143,7 @@ async def _begin(query: FindNodes | FindEdges, gather: ScatterGather) -> bytes:
     A cursor always names an entity. Its sort key can be as large as its properties, so the key is
     recomputed from the snapshot.
     """
-    position = position_of(query, gather.point.timestamp)
+    position = position_of(query, gather.point.timestamp, gather.host.partitions.count)
     if position is None:
         return b""
     position = _shifted(position, gather.host.partitions.first)

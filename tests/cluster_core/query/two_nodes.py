@@ -67,6 +67,7 @@ from cluster_core.storage import keys
 from cluster_core.storage.cache import RecordCache
 from cluster_core.storage.memory import MemoryEngine
 from cluster_core.storage.mvcc import newest
+from cluster_core.topology.membership.handshake import SPOKEN
 
 PARTITIONS = 6
 
@@ -99,6 +100,9 @@ class QueryNode:
         self.record_cache = RecordCache(self.engine, bytes_max)
         for partition in range(PARTITIONS):
             self.record_cache.begin(group_of(partition))
+
+    def cluster_version(self) -> int:
+        return SPOKEN.newest
 
     def steady_s(self) -> float:
         return asyncio.get_running_loop().time()
