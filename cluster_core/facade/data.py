@@ -24,6 +24,7 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     TransactionResult,
 )
+from cluster_core.jobs.standby.repartitioning import require_count
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.access_path import Explanation
 from cluster_core.scan.plan import FindEdges, FindNodes, Query
@@ -203,6 +204,7 @@ class DataApi(FacadeBase):
         changes: bool = True,
         entities: bool = False,
         since: Timestamp | None = None,
+        partition_count: int | None = None,
     ) -> Subscription:
         """Subscribe to cluster events and the change feed, as an asynchronous iterator.
 
@@ -210,11 +212,17 @@ class DataApi(FacadeBase):
         They are complete and in timestamp order. With ``entities``, each change except a deletion
         carries its ``entity``: the node or edge at that version.
 
+        ``partition_count`` is the count to which ``partitions`` refers. It must be the database's,
+        and is required once that has followed a primary with another.
+
         Raises InvalidRequest if ``since`` is in the future, and HistoryLost if changes before it
         were lost. Iteration raises SlowReader, or HistoryCollected if the changes after ``since``
         are no longer kept. It ends when this server stops or is removed.
         """
         bus = self._bus()
+        if partitions is not None:
+            database = self._open
+            require_count(database.meta, database.router.partitions.count, partition_count)
         feed = None if since is None else self._open.feed
         subscription = bus.subscribe(
             types,

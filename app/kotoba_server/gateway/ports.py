@@ -274,6 +274,7 @@ class Graph(CypherDatabase, Protocol):
         changes: bool = True,
         entities: bool = False,
         since: Timestamp | None = None,
+        partition_count: int | None = None,
     ) -> EventSubscription: ...
 
     def seen_by(self, principal: Principal) -> Self:

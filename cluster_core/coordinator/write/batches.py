@@ -35,6 +35,7 @@ from cluster_core.errors import (
     IdempotencyKeyReused,
     InternalError,
     KotobaError,
+    RefusedBefore,
 )
 from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
@@ -105,7 +106,10 @@ class Batches:
         """Return the outcomes of ``operations``, in their order."""
         origin = BatchOrigin(principal)
         if idempotency_key is not None:
-            origin = await self._claim_batch(operations, idempotency_key, principal, deadline)
+            try:
+                origin = await self._claim_batch(operations, idempotency_key, principal, deadline)
+            except RefusedBefore as before:  # it was claimed under another partition count
+                raise before.refusal from None
         outcomes: list[Outcome | None] = [None] * len(operations)
         known: dict[str, Digest | None] = {}
         todo = list(range(len(operations)))

@@ -135,7 +135,7 @@ class Writes:
         check_storable(operation, self._router.cluster_version())
         tenant = self._enter(1)
         try:
-            item: Item | None
+            item: Item | OperationResult | None
             if idempotency_key is not None and self._format1.may_exist:
                 first = await self._format1.operation(
                     operation, principal, idempotency_key, deadline
@@ -151,7 +151,9 @@ class Writes:
                 item = await self._items.locate(operation, deadline)
             elif not forward:
                 await self._require_leader_here(item, deadline)
-            result = await self._delivered(item, eventual, deadline)
+            result = (
+                await self._delivered(item, eventual, deadline) if isinstance(item, Item) else item
+            )
         except NotLeader:
             raise  # a redirect is not a failure
         except KotobaError as error:
@@ -285,11 +287,14 @@ class Writes:
 
     async def _claimed(
         self, operation: Operation, key: str, principal: str, deadline: float
-    ) -> Item:
+    ) -> Item | OperationResult:
         """Bind ``key`` to an operation that the key does not place, and return its item.
 
         The response is stored in the partition of the write. This avoids a distributed transaction
         over both partitions, whose locks would delay other writers of the entity.
+
+        Returns the response instead if the key's partition has it, which happens after a change of
+        the partition count (``jobs/standby/repartitioning.py``).
         """
         nonce = None
         if isinstance(operation, CreateEdge):
@@ -299,7 +304,9 @@ class Writes:
             item = self._items.place(operation, nonce)
             item = item or await self._items.locate(operation, deadline)
             if item.partition != asked.partition:  # otherwise the response itself claims the key
-                await self._delivery.transaction(asked, deadline)
+                earlier = await self._delivery.transaction(asked, deadline)
+                if earlier.results:
+                    return earlier.results[0]
         except RequestError as error:
             await self._transactions.refuse(asked, error, deadline)
             raise

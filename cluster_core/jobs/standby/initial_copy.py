@@ -29,6 +29,7 @@ from cluster_core.jobs.ingest.partitions import all_of
 from cluster_core.jobs.ingest.planning import begun
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.jobs.standby.protocol import PrimaryLink
+from cluster_core.jobs.standby.repartitioning import repartitioned
 from cluster_core.jobs.standby.state import Copy, StandbyState, StandbyStateTable
 from cluster_core.replication.evaluation import Draft, Evaluation
 
@@ -91,7 +92,8 @@ class InitialCopy:
                     "the clocks of the primary are ahead of those here: synchronize them"
                 )
             chosen = replace(job, as_of=max(answer.now, self._clock.now()))
-            await self._note(standby_state, Copy((b"",) * self._count), job, chosen)
+            cursors = (b"",) * (answer.partition_count or self._count)
+            await self._note(standby_state, Copy(cursors), job, chosen)
         elif any(cursor is not None for cursor in standby_state.copy.cursors):
             await self._note(standby_state, await self._copy_some(standby_state, job), job, job)
         else:
@@ -112,7 +114,7 @@ class InitialCopy:
             )
             if len(answer.pages) != 1:
                 raise BackupDamaged("the primary did not send the requested page")
-            page = decode_page(answer.pages[0])
+            page = repartitioned(decode_page(answer.pages[0]), len(cursors), self._count)
             await self._pages.load(page, job.turn, job.as_of, keeps_keys=True, lingers=False)
             cursors[partition] = answer.place and answer.place[1]
             return len(page.rows), sum_of(page.rows)

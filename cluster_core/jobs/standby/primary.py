@@ -22,7 +22,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId
-from cluster_core.common.versions import ACCOUNTS
+from cluster_core.common.versions import ACCOUNTS, REPARTITIONING
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
@@ -68,6 +68,7 @@ class Primary:
         clock: HybridClock,
         *,
         cluster_id: str,
+        cluster_version: Callable[[], int],
         others: OtherDatabases,
         backups: Backups,
         old_standbys: OldStandbys,
@@ -82,6 +83,7 @@ class Primary:
         self._closed = closed
         self._clock = clock
         self._cluster_id = cluster_id
+        self._cluster_version = cluster_version
         self._others = others
         self._backups = backups
         self._old_standbys = old_standbys
@@ -102,7 +104,8 @@ class Primary:
             self._restart_fence.hear(pin_of(asked.follower))
         if asked.what not in ("give_way", "end"):
             await self._old_standbys.admit(asked, pin_of(asked.follower), deadline)
-        answer = PrimaryResponse(self._cluster_id, 0, self._meta.mode().name)
+        count = 0 if asked.database else self._others.catalog.default.partitions.count
+        answer = PrimaryResponse(self._cluster_id, 0, self._meta.mode().name, partition_count=count)
         match asked.what:
             case "begin":
                 answer = await self._begin(asked, answer, deadline)
@@ -135,16 +138,18 @@ class Primary:
                 "recovered cluster has a new id, and only an empty cluster can follow it"
             )
         count = self._others.catalog.default.partitions.count
-        if not asked.database and asked.partition_count != count:
+        version = min(asked.cluster_version, self._cluster_version())  # their roles may swap
+        if not asked.database and asked.partition_count != count and version < REPARTITIONING:
             raise InvalidRequest(
-                f"the primary has {count} partitions and the standby "
-                f"{asked.partition_count}: create the standby with --partition-count {count}"
+                f"the primary has {count} partitions and the standby {asked.partition_count}: "
+                f"upgrade both to cluster version {REPARTITIONING}, or create the standby with "
+                f"--partition-count {count}"
             )
 
     def _require_followable(self, asked: StandbyRequest) -> DatabaseInfo:
         """Return the database of a request for data."""
         info = self._others.catalog.by_id(asked.database)
-        if info is None or info.partitions.count != asked.partition_count:
+        if info is None or (info.id and info.partitions.count != asked.partition_count):
             raise Unavailable("this server does not know the database")
         if self._meta.for_database(info.id).mode().name == "restoring":
             whole = "database" if info.id else "cluster"

@@ -98,7 +98,7 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     cluster_version: int = 0
     """The standby's, or 0 from a release that does not send it."""
     database: DatabaseId = 0
-    """The primary's id of the database that has ``partition_count`` and ``place``."""
+    """The primary's id of the database that has ``place``. ``partition_count`` is its copy's."""
     needed: _Time = 0
     """With ``renews``, the time from which any database needs history."""
     mirrors: Annotated[dict[DatabaseId, DatabaseId], Meta(max_length=DATABASES_MAX)] = {}
@@ -140,6 +140,8 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     databases: Annotated[list[ListedDatabase], Meta(max_length=DATABASES_MAX)] = []
     level: int = levels.UNRECORDED
     """The compatibility level."""
+    partition_count: Annotated[int, Meta(ge=0, lt=1 << 16)] = 0
+    """The count to which places and idempotency records refer; 0 if it is the request's."""
 
     @property
     def credentials(self) -> Credentials:

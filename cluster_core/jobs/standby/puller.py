@@ -25,6 +25,7 @@ from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.protocol import PrimaryLink, PrimaryResponse
+from cluster_core.jobs.standby.repartitioning import note_other_count, repartitioned
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.jobs.standby.windows import Loads, Window
 from cluster_core.replication.evaluation import Draft, Evaluation
@@ -122,7 +123,7 @@ class WindowPuller:
     async def _write(
         self, standby_state: StandbyState, window: Window, answer: PrimaryResponse
     ) -> dict[GroupId, int]:
-        indexes = await self._take(window, answer.pages)
+        indexes = await self._take(window, answer)
         while answer.place is not None:
             answer = await self._link.ask(
                 standby_state,
@@ -132,13 +133,15 @@ class WindowPuller:
                 place=answer.place,
                 indexes_digest=answer.indexes_digest,
             )
-            indexes |= await self._take(window, answer.pages)
+            indexes |= await self._take(window, answer)
         return indexes if self._knows_indexes else await self._partitions.indexes(window)
 
-    async def _take(self, window: Window, pages: list[bytes]) -> dict[GroupId, int]:
+    async def _take(self, window: Window, answer: PrimaryResponse) -> dict[GroupId, int]:
         indexes: dict[GroupId, int] = {}
         loads = Loads(window, self._partitions.partitions)
-        for page in map(decode_page, pages):
+        count = self._partitions.partitions.count
+        for packed in answer.pages:
+            page = repartitioned(decode_page(packed), answer.partition_count or count, count)
             for request in page.keys:
                 loads.add_request(request)
             async for row in in_turns(page.rows):
@@ -166,6 +169,8 @@ class WindowPuller:
             if not self._meta.database:
                 self._credentials.borrow(draft, evaluation, answer.credentials)
                 self._compatibility.adopt(draft, evaluation, answer.level)
+            if answer.partition_count not in (0, self._partitions.partitions.count):
+                note_other_count(evaluation, draft)
             return replace(
                 standby_state,
                 applied=window.upto,

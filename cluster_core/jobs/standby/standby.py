@@ -120,6 +120,7 @@ class Standby:
             closed,
             clock,
             cluster_id=initial_cluster.cluster_id,
+            cluster_version=router.cluster_version,
             others=others,
             backups=backups,
             old_standbys=OldStandbys(meta, catalog, backups.pins, router.cluster_version),

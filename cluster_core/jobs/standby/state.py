@@ -38,7 +38,9 @@ class Copy(msgspec.Struct, array_like=True, frozen=True):
     """The progress of the initial copy."""
 
     cursors: tuple[bytes | None, ...] = ()
-    """Each partition's next cursor, or None when done. Empty until the timestamp is chosen."""
+    """For each partition of the primary, the next cursor, or None when done. Empty until the
+    timestamp is chosen.
+    """
     rows: int = 0
     total: Digest = bytes(32)
 

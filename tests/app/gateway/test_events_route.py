@@ -8,8 +8,10 @@ from typing import Any
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from cluster_core.common.hlc import wall_of
+from cluster_core.common.partitions import Partitions
 from cluster_core.errors import HistoryCollected, InvalidRequest, Unavailable
 from cluster_core.graph.model.blocks import digest_of, first_node_block
 from cluster_core.graph.model.cid import cid_text
@@ -102,7 +104,14 @@ async def test_without_types_all_events_are_subscribed(
     await read_all(gateway, database, "")
     assert database.call == (
         None,
-        {"labels": None, "partitions": None, "changes": True, "entities": False, "since": None},
+        {
+            "labels": None,
+            "partitions": None,
+            "changes": True,
+            "entities": False,
+            "since": None,
+            "partition_count": None,
+        },
     )
 
 
@@ -117,8 +126,19 @@ async def test_only_requested_event_types_are_subscribed_and_sent(
     assert how["changes"] is False
 
 
+async def test_partitions_are_checked_against_the_stored_count(
+    gateway: Gateway, database: FakeDatabase
+) -> None:
+    assert database.config.partition_count < 100
+    database.catalog["neo4j"] = replace(database.catalog["neo4j"], partitions=Partitions(0, 128))
+    await read_all(gateway, database, "partitions=100")
+    assert database.call[1]["partitions"] == {100}
+
+
 async def test_changes_can_be_filtered(gateway: Gateway, database: FakeDatabase) -> None:
-    await read_all(gateway, database, "types=Change&labels=Person,KNOWS&partitions=1,2")
+    await read_all(
+        gateway, database, "types=Change&labels=Person,KNOWS&partitions=1,2&partition_count=64"
+    )
     assert database.call == (
         {"Change"},
         {
@@ -127,6 +147,7 @@ async def test_changes_can_be_filtered(gateway: Gateway, database: FakeDatabase)
             "changes": True,
             "entities": False,
             "since": None,
+            "partition_count": 64,
         },
     )
 
@@ -138,6 +159,7 @@ async def test_changes_can_be_filtered(gateway: Gateway, database: FakeDatabase)
         ("types=", "types: must not be empty"),
         ("partitions=64", "partitions: must be less than 64"),
         ("partitions=a", "partitions: 'a' is not a partition number"),
+        ("partition_count=-1", "partition_count: '-1' is not a partition count"),
         ("kind=x", "kind: is not known here"),
         ("include=history", "include: 'history' cannot be included; only entity can"),
         (

@@ -64,7 +64,10 @@ class Pair:
 
 
 def in_pair(
-    schedule: Callable[[Pair], Coroutine[Any, Any, None]],
+    schedule: Callable[[Pair], Coroutine[Any, Any, None]], config: ClusterConfig | None = None
 ) -> Callable[[World], Coroutine[Any, Any, None]]:
-    """Adapt a schedule for a pair of clusters to a scenario that takes one world."""
-    return lambda world: schedule(Pair(world))
+    """Adapt a schedule for a pair of clusters to a scenario that takes one world.
+
+    ``config`` is that of the second cluster, if it differs.
+    """
+    return lambda world: schedule(Pair(world, config))

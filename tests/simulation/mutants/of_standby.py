@@ -9,8 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.coordinator.read.queries import Queries
+from cluster_core.coordinator.write.writes import Writes
 from cluster_core.graph.indexes.derived import Pair
-from cluster_core.jobs.standby import driver, partitions, primary, restart_fence
+from cluster_core.jobs.archive.segments import RequestKey
+from cluster_core.jobs.standby import driver, partitions, primary, repartitioning, restart_fence
 from cluster_core.jobs.standby import standby as standby_job
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.primary import Primary
@@ -21,9 +23,12 @@ from cluster_core.jobs.standby.windows import Loads
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.mode import Mode
 from cluster_core.storage import keys
+from cluster_core.txn.idempotency import decode_idempotency_record
+from cluster_core.txn.items import Item
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules import sources, standby
+from tests.simulation.schedules.repartitioning import THREE_PARTITIONS, retry_under_another_count
 from tests.simulation.schedules.sources import FORGETFUL
 
 __all__ = ["MUTANTS"]
@@ -42,6 +47,29 @@ def closes_while_following(patch: pytest.MonkeyPatch) -> None:
 def replicates_no_idempotency_records(patch: pytest.MonkeyPatch) -> None:
     """Windows carry rows but no idempotency records."""
     patch.setattr(Loads, "add_request", lambda *_: None)
+
+
+def loses_claims_under_another_count(patch: pytest.MonkeyPatch) -> None:
+    """Under another partition count, a retry finds only the records that have a response."""
+    moved = repartitioning._moved
+
+    def misnamed(key: RequestKey, count: int) -> RequestKey:
+        record = decode_idempotency_record(key.entry)
+        is_claim = not (record.results or record.answer)
+        return moved(replace(key, name=key.name[::-1]) if is_claim else key, count)
+
+    patch.setattr(repartitioning, "_moved", misnamed)
+
+
+def ignores_a_moved_response(patch: pytest.MonkeyPatch) -> None:
+    """A single operation looks for its response only in the partition that it writes."""
+    claimed = Writes._claimed
+
+    async def blind(self: Writes, operation: Any, key: str, principal: str, deadline: float) -> Any:
+        found = await claimed(self, operation, key, principal, deadline)
+        return found if isinstance(found, Item) else self._items.place(operation)
+
+    patch.setattr(Writes, "_claimed", blind)
 
 
 def hides_lost_writes_after_promotion(patch: pytest.MonkeyPatch) -> None:
@@ -177,7 +205,31 @@ def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
     )
 
 
+_RETRY_UNDER_ANOTHER_COUNT = Everywhere(
+    in_pair(retry_under_another_count, THREE_PARTITIONS), nodes=1
+)
+
 MUTANTS = [
+    Mutant(
+        broken=loses_claims_under_another_count,
+        area="Standby",
+        rule="a claim from another partition count refuses its retries",
+        scenario=_RETRY_UNDER_ANOTHER_COUNT,
+        checker="schedule",
+        message="a retry is executed once more",
+        within=2,
+        quick=False,
+    ),
+    Mutant(
+        broken=ignores_a_moved_response,
+        area="Standby",
+        rule="a response in the key's partition answers a retry",
+        scenario=_RETRY_UNDER_ANOTHER_COUNT,
+        checker="schedule",
+        message="a retry is executed once more",
+        within=2,
+        quick=False,
+    ),
     _seen_by(
         keeps_half_a_window,
         "a promoted partition undoes its unconfirmed window",

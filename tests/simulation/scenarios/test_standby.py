@@ -13,6 +13,8 @@ import pytest
 
 from cluster_core.catalog.users import Users
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.ports import Protocols
+from cluster_core.common.versions import REPARTITIONING
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -262,6 +264,8 @@ def test_a_cluster_that_cannot_become_a_standby_is_told_why_and_stays_unchanged(
     async def scenario(world: World) -> None:
         pair = Pair(world)
         other = world.beside("other", replace(SIM_CONFIG, partition_count=2))
+        for node in other.nodes:  # of a release that serves only its own partition count
+            node.protocols = Protocols(node.protocols.oldest, REPARTITIONING - 1)
         for one in (other, pair.second, world):
             one.start_all()
         await settle(world, 0.5)

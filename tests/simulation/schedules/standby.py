@@ -292,6 +292,8 @@ class Run:
             await at_rest(world, watch, History())
         since = max(replica_of(leading(world, 1)[0], 1).mode.begins for world in worlds)
         one, other = (stored(world, at, since=since) for world in worlds)
+        if worlds[0].groups != worlds[1].groups:  # keys begin with their group
+            one, other = (sorted((key[2:], it[key]) for key in it) for it in (one, other))  # type: ignore[assignment]
         assert one == other, "the follower has another graph than its source had"
 
     async def require_promoted(self, promoted: Timestamp) -> None:

@@ -22,6 +22,7 @@ import orjson
 from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 from starlette.websockets import WebSocketState
 
+from cluster_core.common.activity import DATABASE
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
@@ -74,6 +75,8 @@ class Selection(NamedTuple):
     partitions: frozenset[int] | None
     entities: bool
     since: Timestamp | None
+    partition_count: int | None = None
+    """The count to which the subscriber says that ``partitions`` refers."""
 
     @property
     def wants_changes(self) -> bool:
@@ -105,9 +108,9 @@ async def stream_events(websocket: WebSocket) -> None:
 
 
 async def _serve(websocket: WebSocket, cluster: Database) -> None:
-    database, partition_count = served_by(websocket.scope, cluster), cluster.config.partition_count
-    if (name := websocket.scope.get("database")) is not None:
-        partition_count = (await cluster.find_database(name)).partitions.count
+    database, partition_count = served_by(websocket.scope, cluster), 0
+    if (name := websocket.scope.get("database")) or "partitions" in websocket.query_params:
+        partition_count = (await cluster.find_database(name or DATABASE)).partitions.count
     try:
         selection = _selection(websocket.query_params.multi_items(), partition_count)
     except InvalidRequest as error:
@@ -120,6 +123,7 @@ async def _serve(websocket: WebSocket, cluster: Database) -> None:
             changes=selection.wants_changes,
             entities=selection.entities,
             since=selection.since,
+            partition_count=selection.partition_count,
         )
     except InvalidRequest as error:
         raise _Closing(CLOSE_INVALID, error.detail) from None
@@ -185,6 +189,7 @@ def _selection(parameters: list[tuple[str, str]], partition_count: int) -> Selec
         types=_types(given),
         labels=_names(given, "labels"),
         partitions=_partitions(given, partition_count),
+        partition_count=_partition_count(given),
         entities=_includes_entities(given),
         since=parse_timestamp(given["since"], where="since") if "since" in given else None,
     )
@@ -220,11 +225,22 @@ def _partitions(given: Mapping[str, str], partition_count: int) -> frozenset[int
     if numbers is None:
         return None
     for number in sorted(numbers):
-        if not (number.isascii() and number.isdigit() and len(number) <= 4):
+        if not _is_number(number):
             raise invalid("partitions", f"{number[:40]!r} is not a partition number")
         if int(number) >= partition_count:
             raise invalid("partitions", f"must be less than {partition_count}")
     return frozenset(map(int, numbers))
+
+
+def _partition_count(given: Mapping[str, str]) -> int | None:
+    number = given.get("partition_count")
+    if number is not None and not _is_number(number):
+        raise invalid("partition_count", f"{number[:40]!r} is not a partition count")
+    return None if number is None else int(number)
+
+
+def _is_number(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) <= 4
 
 
 def _closing_for(error: KotobaError) -> tuple[int, str]:

@@ -42,6 +42,11 @@ PARAMETERS: Final[dict[str, dict[str, Any]]] = {
         "description": "Only changes in these partitions.",
         "examples": ["1,2"],
     },
+    "partition_count": {
+        "type": "integer",
+        "description": "The partition count to which `partitions` refers. Required with it once "
+        "the database has followed a primary with another count.",
+    },
     "include": {
         "type": "string",
         "enum": ["entity"],
