@@ -610,7 +610,6 @@ class GraphView:
             entries = await self._entries(
                 table, rows := rows_in(generation.held, _INDEXED_ROW_BYTES), name
             )
-            self.scanned += len(rows)
             return (
                 await compute(len(rows), partial(IndexPart().extended, rows, *entries))
             ).arrays()

@@ -373,10 +373,10 @@ async def test_a_profile_counts_what_a_filtering_scan_examined(titles, statement
 
 
 @pytest.mark.usefixtures("patient_statements")
-async def test_a_profile_counts_the_build_of_a_value_index_and_names_it(cluster):
+async def test_a_profile_names_the_value_index_that_spares_a_scan(cluster):
     await rows_of(cluster, FILL)
     await resample(cluster)
     statement = "PROFILE MATCH (t:Title {title: $title}) RETURN t.rank"
-    first, second = [(await plan_of(cluster, statement, title="t7"))[0] for _ in range(2)]
-    assert (first.scanned, second.scanned) == (NODES + 1, 1)
-    assert second.details.endswith("by a value index of the cache")
+    scan, *_ = await plan_of(cluster, statement, title="t7")
+    assert (scan.name, scan.scanned) == ("NodeScan", 1)
+    assert scan.details.endswith("by a value index of the cache")
