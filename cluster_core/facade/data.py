@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Literal
 
+from cluster_core.catalog.partition_count import require_count
 from cluster_core.common.types import (
     Consistency,
     Digest,
@@ -24,7 +25,6 @@ from cluster_core.graph.requests.operations import (
     OperationResult,
     TransactionResult,
 )
-from cluster_core.jobs.standby.repartitioning import require_count
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.access_path import Explanation
 from cluster_core.scan.plan import FindEdges, FindNodes, Query
@@ -213,7 +213,7 @@ class DataApi(FacadeBase):
         carries its ``entity``: the node or edge at that version.
 
         ``partition_count`` is the count to which ``partitions`` refers. It must be the database's,
-        and is required once that has followed a primary with another.
+        and is required once that has followed a primary, or restored a backup, with another.
 
         Raises InvalidRequest if ``since`` is in the future, and HistoryLost if changes before it
         were lost. Iteration raises SlowReader, or HistoryCollected if the changes after ``since``

@@ -23,6 +23,7 @@ from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.indexes import declare_in, drop_in
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.partition_count import note_other_count
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import Digest
@@ -244,7 +245,9 @@ class IngestDriver:
             restarted = replace(
                 job, chain=digest, total=total, done=0, count=len(pages), tally=Tally()
             )
-            job = await self._note(job, replace(restarted, base=chain.backups[0].span.upto))
+            restarted = replace(restarted, base=chain.backups[0].span.upto)
+            is_repartitioned = any(one.partition_count != len(self._groups) for one in backups)
+            job = await self._decide(job, partial(_begin_loading, restarted, is_repartitioned))
         job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
         await self._note(job, replace(job, state="checking", done=0, count=len(self._groups)))
 
@@ -331,3 +334,11 @@ class IngestDriver:
 def _declare(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
     declared = declare_in(draft, evaluation, *job.indexes)
     return replace(job, state="indexing", indexes=declared, problem="")
+
+
+def _begin_loading(
+    job: IngestJob, is_repartitioned: bool, _before: IngestJob, evaluation: Evaluation, draft: Draft
+) -> IngestJob:
+    if is_repartitioned and not job.is_copy:
+        note_other_count(evaluation, draft)
+    return job

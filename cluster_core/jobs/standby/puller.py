@@ -15,6 +15,7 @@ from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.indexes import declare_in, drop_in, require_kinds
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.partition_count import note_other_count
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import GroupId, Timestamp
@@ -25,7 +26,7 @@ from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.protocol import PrimaryLink, PrimaryResponse
-from cluster_core.jobs.standby.repartitioning import note_other_count, repartitioned
+from cluster_core.jobs.standby.repartitioning import repartitioned
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.jobs.standby.windows import Loads, Window
 from cluster_core.replication.evaluation import Draft, Evaluation

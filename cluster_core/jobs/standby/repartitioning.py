@@ -20,19 +20,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.partitions import Partitions
-from cluster_core.errors import InvalidRequest, OutcomeUnknown
+from cluster_core.errors import OutcomeUnknown
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.graph.requests.fingerprints import OWNER_BYTES
 from cluster_core.jobs.archive.segments import RequestKey, Segment
-from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.txn.idempotency import decode_idempotency_record, encode_idempotency_record
 
-__all__ = ["note_other_count", "repartitioned", "require_count"]
-
-_OTHER_COUNT: Final = b"other-partition-count"
-"""The name of a state that exists once a database has followed one with another count."""
+__all__ = ["repartitioned"]
 
 _UNKNOWN: Final = OutcomeUnknown(
     "this Idempotency-Key was used before the partition count changed, and its request is not "
@@ -62,21 +57,3 @@ def _moved(key: RequestKey, count: int) -> RequestKey:
     if not (record.results or record.answer or record.refusal):
         record = replace(record, refusal=_UNKNOWN)
     return RequestKey(_home(key.name, count), key.name, encode_idempotency_record(record))
-
-
-def note_other_count(evaluation: Evaluation, draft: Draft) -> None:
-    """Record that clients may know this graph with another partition count."""
-    if evaluation.plain(key := evaluation.state_key(_OTHER_COUNT)) is None:
-        draft.put(key, b"\1")
-
-
-def require_count(meta: MetaGroup, count: int, assumed: int | None) -> None:
-    """Raise InvalidRequest unless a client's partition numbers are known to be of ``count``.
-
-    Subscribers that divide a change feed by partition would otherwise miss changes silently.
-    """
-    if assumed != count and (assumed is not None or meta.state(_OTHER_COUNT) is not None):
-        raise InvalidRequest(
-            f"this database has {count} partitions and may have had others: choose among them, "
-            f"with partition_count={count}"
-        )

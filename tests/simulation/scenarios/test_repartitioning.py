@@ -90,6 +90,25 @@ def test_a_backup_of_two_partitions_is_restored_into_any_count(count: int) -> No
     play(0, scenario, nodes=1, config=replace(SIM_CONFIG, partition_count=count))
 
 
+@pytest.mark.parametrize("count", [2, 3])
+def test_a_feed_names_the_count_after_a_restore_into_another(count: int) -> None:
+    async def subscribe(cluster: KotobaCluster, assumed: int | None = None) -> None:
+        cluster.subscribe_events(("Change",), partitions=(0, 1), partition_count=assumed).close()
+
+    async def scenario(world: World) -> None:
+        await backed_up(world)
+        await begin(node := world.nodes[0])
+        await come_to(world, "done")
+        await node.ask(partial(subscribe, assumed=count))
+        if count == 2:  # that of the backup
+            await node.ask(subscribe)
+        else:
+            with pytest.raises(InvalidRequest, match=f"partition_count={count}"):
+                await node.ask(subscribe)
+
+    play(0, scenario, nodes=1, config=replace(SIM_CONFIG, partition_count=count))
+
+
 @pytest.mark.slow
 def test_a_restore_into_fewer_partitions_waits_until_retries_have_expired() -> None:
     config = successors.REMEMBERS_A_MINUTE

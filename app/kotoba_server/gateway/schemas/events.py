@@ -45,7 +45,7 @@ PARAMETERS: Final[dict[str, dict[str, Any]]] = {
     "partition_count": {
         "type": "integer",
         "description": "The partition count to which `partitions` refers. Required with it once "
-        "the database has followed a primary with another count.",
+        "the database has followed a primary, or restored a backup, with another count.",
     },
     "include": {
         "type": "string",
