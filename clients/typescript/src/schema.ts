@@ -447,7 +447,7 @@ export interface paths {
         /**
          * Become a standby of another cluster
          * @description This cluster copies the primary's databases and then applies their changes. It must be empty,
-         *     and have the same partition count in `neo4j`.
+         *     and may have another partition count in `neo4j`.
          *
          *     It serves reads once the copy is complete, and refuses writes. The primary's API keys become
          *     valid here too.
