@@ -246,7 +246,9 @@ class IngestDriver:
                 job, chain=digest, total=total, done=0, count=len(pages), tally=Tally()
             )
             restarted = replace(restarted, base=chain.backups[0].span.upto)
-            is_repartitioned = any(one.partition_count != len(self._groups) for one in backups)
+            # Releases have offered all other restores, whose subscribers must keep working.
+            remainders = (len(self._groups) % backup.partition_count for backup in backups)
+            is_repartitioned = not job.archived and any(remainders)
             job = await self._decide(job, partial(_begin_loading, restarted, is_repartitioned))
         job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
         await self._note(job, replace(job, state="checking", done=0, count=len(self._groups)))
@@ -339,6 +341,6 @@ def _declare(job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
 def _begin_loading(
     job: IngestJob, is_repartitioned: bool, _before: IngestJob, evaluation: Evaluation, draft: Draft
 ) -> IngestJob:
-    if is_repartitioned and not job.is_copy:
+    if is_repartitioned:
         note_other_count(evaluation, draft)
     return job

@@ -90,7 +90,7 @@ def test_a_backup_of_two_partitions_is_restored_into_any_count(count: int) -> No
     play(0, scenario, nodes=1, config=replace(SIM_CONFIG, partition_count=count))
 
 
-@pytest.mark.parametrize("count", [2, 3])
+@pytest.mark.parametrize("count", [2, 3, 4])
 def test_a_feed_names_the_count_after_a_restore_into_another(count: int) -> None:
     async def subscribe(cluster: KotobaCluster, assumed: int | None = None) -> None:
         cluster.subscribe_events(("Change",), partitions=(0, 1), partition_count=assumed).close()
@@ -100,7 +100,7 @@ def test_a_feed_names_the_count_after_a_restore_into_another(count: int) -> None
         await begin(node := world.nodes[0])
         await come_to(world, "done")
         await node.ask(partial(subscribe, assumed=count))
-        if count == 2:  # that of the backup
+        if count % 2 == 0:  # earlier releases took a multiple of the backup's count
             await node.ask(subscribe)
         else:
             with pytest.raises(InvalidRequest, match=f"partition_count={count}"):
