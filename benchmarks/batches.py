@@ -5,6 +5,10 @@
 For each partition count, both releases run a cluster of three servers, and take turns with each
 batch. A batch is one managed transaction over Bolt. Its CPU time includes the work that follows the
 response, and excludes what the idle cluster uses in the same time.
+
+The batches of a statement follow each other closely, as those of a loader do. A server rebuilds its
+column cache once such a burst has ended, which is not counted. The embeddings run first, because
+the driver takes so long to encode them that the rebuild would fall among them.
 """
 
 from __future__ import annotations
@@ -30,21 +34,21 @@ __all__ = ["STATEMENTS", "Samples", "measure", "report"]
 EMBEDDINGS: Final = "embeddings"
 _BY_KEY: Final = "MATCH (c:Customer {id: r.id})"
 STATEMENTS: Final = {
+    EMBEDDINGS: "CREATE (:Document {id: r.id, embedding: r.embedding})",
     "CREATE node": "CREATE (c:Customer {id: r.id, name: r.name, born: 2020})",
     "MERGE node": "MERGE (c:Customer {id: r.id}) SET c.name = r.name, c.born = 2020",
     "MERGE relationship": f"{_BY_KEY} MATCH (o:Customer {{id: r.by}}) MERGE (o)-[:REFERRED]->(c)",
     "SET": f"{_BY_KEY} SET c.born = 2021",
-    EMBEDDINGS: "CREATE (:Document {id: r.id, embedding: r.embedding})",
 }
 """What follows ``UNWIND $rows AS r``. Each changes one entity for each row."""
 
 DIMENSIONS: Final = 1_536
 ROWS_PER_EMBEDDING: Final = 10
 """A batch of embeddings has this part of the rows."""
-INITIAL_BATCHES: Final = 10
 WARM_UP_ROUNDS: Final = 2
+_MERGED_IDS: Final = 1 << 30
 _READY_S: Final = 120.0
-_DRAIN_S: Final = 0.25
+_DRAIN_S: Final = 0.15
 """Intents are resolved, and followers apply them, within this time after the response."""
 _IDLE_S: Final = 2.0
 
@@ -69,18 +73,13 @@ class _Release:
         time.sleep(_IDLE_S)
         self._idle_share = (sum(cpu_s(self._cluster)) - before) / (time.monotonic() - began)
 
-    def write(self, name: str, rows: _Rows) -> None:
-        text = f"UNWIND $rows AS r {STATEMENTS[name]}"
-        counters = self._driver.execute_query(text, rows=rows).summary.counters
-        changed = (
-            counters.nodes_created or counters.relationships_created or counters.properties_set
-        )
-        if changed != len(rows):
-            raise RuntimeError(f"{name} changed {changed} entities for {len(rows)} rows")
-
     def cpu_s_of(self, name: str, rows: _Rows) -> float:
         began, before = time.monotonic(), sum(cpu_s(self._cluster))
-        self.write(name, rows)
+        text = f"UNWIND $rows AS r {STATEMENTS[name]}"
+        done = self._driver.execute_query(text, rows=rows).summary.counters
+        changed = done.nodes_created or done.relationships_created or done.properties_set
+        if changed != len(rows):
+            raise RuntimeError(f"{name} changed {changed} entities for {len(rows)} rows")
         time.sleep(_DRAIN_S)
         return sum(cpu_s(self._cluster)) - before - self._idle_share * (time.monotonic() - began)
 
@@ -98,26 +97,20 @@ def _running(bin_folder: Path | None, partitions: int) -> Iterator[_Release]:
             yield _Release(cluster, driver)
 
 
-def _customers(batch: int, size: int) -> _Rows:
-    return [{"id": n, "name": f"customer {n}"} for n in range(batch * size, (batch + 1) * size)]
-
-
-def _round(number: int, size: int) -> dict[str, _Rows]:
-    """Return the rows of each statement. Relationships lead from initial customers to new ones."""
-    random, batch = Random(number), INITIAL_BATCHES + 2 * number
-    created = _customers(batch, size)
-    return {
-        "CREATE node": created,
-        "MERGE node": _customers(batch + 1, size),
-        "MERGE relationship": [
-            {"id": row["id"], "by": random.randrange(INITIAL_BATCHES * size)} for row in created
-        ],
-        "SET": [{"id": row["id"]} for row in created],
-        EMBEDDINGS: [
-            {"id": row["id"], "embedding": [random.uniform(-1, 1) for _ in range(DIMENSIONS)]}
-            for row in created[::ROWS_PER_EMBEDDING]
-        ],
-    }
+def _rows(name: str, number: int, size: int) -> _Rows:
+    """Return a batch. Relationships and updates are for the nodes that ``CREATE`` has made."""
+    random, ids = Random(number), range(number * size, (number + 1) * size)
+    if name == EMBEDDINGS:
+        return [
+            {"id": n, "embedding": [random.uniform(-1, 1) for _ in range(DIMENSIONS)]}
+            for n in ids[::ROWS_PER_EMBEDDING]
+        ]
+    if name == "MERGE relationship":
+        return [{"id": n, "by": random.randrange(ids.stop)} for n in ids]
+    if name == "SET":
+        return [{"id": n} for n in ids]
+    offset = _MERGED_IDS if name == "MERGE node" else 0
+    return [{"id": offset + n, "name": f"customer {n}"} for n in ids]
 
 
 def measure(folders: Mapping[str, Path | None], partitions: int, size: int, rounds: int) -> Samples:
@@ -126,20 +119,18 @@ def measure(folders: Mapping[str, Path | None], partitions: int, size: int, roun
     with ExitStack() as stack:
         releases: dict[str, _Release] = {}
         for release, folder in folders.items():
-            say(f"{partitions} partitions: loading {release}")
+            say(f"{partitions} partitions: starting {release}")
             releases[release] = stack.enter_context(_running(folder, partitions))
-            for batch in range(INITIAL_BATCHES):
-                releases[release].write("CREATE node", _customers(batch, size))
-        for number in range(WARM_UP_ROUNDS + rounds):
-            counted = number - WARM_UP_ROUNDS + 1
-            stage = f"round {counted} of {rounds}" if counted > 0 else "warm-up"
-            say(f"{partitions} partitions: {stage}")
-            for running in releases.values() if counted == 1 else ():
-                running.measure_idle()
-            for name, rows in _round(number, size).items():
+        for running in releases.values():
+            running.measure_idle()
+        for name in STATEMENTS:
+            say(f"{partitions} partitions: {name}")
+            for number in range(WARM_UP_ROUNDS + rounds):
+                rows = _rows(name, number, size)
                 for release in sorted(releases, reverse=bool(number % 2)):
                     used_s = releases[release].cpu_s_of(name, rows)
-                    samples[name][release] += [used_s] * (counted > 0)
+                    if number >= WARM_UP_ROUNDS:
+                        samples[name][release].append(used_s)
     return samples
 
 
@@ -169,7 +160,7 @@ def _cell(current: list[float], baseline: list[float] | None = None) -> str:
 def main(
     partitions: Annotated[str, typer.Option(help="Comma-separated: a column for each.")] = "12,64",
     rows: Annotated[int, typer.Option(min=1, help="Rows in a batch.")] = 1_000,
-    rounds: Annotated[int, typer.Option(min=1, help="After two that warm up.")] = 15,
+    rounds: Annotated[int, typer.Option(min=1, help="After two that warm up.")] = 13,
     baseline: Annotated[
         Path | None, typer.Option(exists=True, help="The bin folder of another installation.")
     ] = None,
