@@ -8,7 +8,8 @@ response, and excludes what the idle cluster uses in the same time.
 
 The batches of a statement follow each other closely, as those of a loader do. A server rebuilds its
 column cache once such a burst has ended, which is not counted. The embeddings run first, because
-the driver takes so long to encode them that the rebuild would fall among them.
+the driver takes so long to encode them that the rebuild would fall among them. On a busy machine
+other turns can be that long too; ``--no-cache`` rules that out in both releases.
 """
 
 from __future__ import annotations
@@ -85,8 +86,10 @@ class _Release:
 
 
 @contextmanager
-def _running(bin_folder: Path | None, partitions: int) -> Iterator[_Release]:
+def _running(bin_folder: Path | None, partitions: int, *, cache: bool) -> Iterator[_Release]:
     port, options = free_run(3), {"partition_count": partitions}
+    if not cache:
+        options["column_cache_bytes_max"] = 0
     with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as folder:
         cluster = LocalCluster(3, folder=Path(folder), options=options, bolt_port=port)
         if bin_folder is not None:
@@ -113,22 +116,29 @@ def _rows(name: str, number: int, size: int) -> _Rows:
     return [{"id": offset + n, "name": f"customer {n}"} for n in ids]
 
 
-def measure(folders: Mapping[str, Path | None], partitions: int, size: int, rounds: int) -> Samples:
+def measure(
+    folders: Mapping[str, Path | None],
+    partitions: int,
+    size: int,
+    rounds: int,
+    *,
+    cache: bool = True,
+) -> Samples:
     """Measure the releases in these bin folders. None stands for this one."""
     samples: Samples = {name: {release: [] for release in folders} for name in STATEMENTS}
     with ExitStack() as stack:
         releases: dict[str, _Release] = {}
         for release, folder in folders.items():
             say(f"{partitions} partitions: starting {release}")
-            releases[release] = stack.enter_context(_running(folder, partitions))
+            releases[release] = stack.enter_context(_running(folder, partitions, cache=cache))
         for running in releases.values():
             running.measure_idle()
         for name in STATEMENTS:
             say(f"{partitions} partitions: {name}")
             for number in range(WARM_UP_ROUNDS + rounds):
                 rows = _rows(name, number, size)
-                for release in sorted(releases, reverse=bool(number % 2)):
-                    used_s = releases[release].cpu_s_of(name, rows)
+                for release, running in releases.items():
+                    used_s = running.cpu_s_of(name, rows)
                     if number >= WARM_UP_ROUNDS:
                         samples[name][release].append(used_s)
     return samples
@@ -158,9 +168,11 @@ def _cell(current: list[float], baseline: list[float] | None = None) -> str:
 
 
 def main(
+    *,
     partitions: Annotated[str, typer.Option(help="Comma-separated: a column for each.")] = "12,64",
     rows: Annotated[int, typer.Option(min=1, help="Rows in a batch.")] = 1_000,
     rounds: Annotated[int, typer.Option(min=1, help="After two that warm up.")] = 13,
+    cache: Annotated[bool, typer.Option(help="Run with the column cache.")] = True,
     baseline: Annotated[
         Path | None, typer.Option(exists=True, help="The bin folder of another installation.")
     ] = None,
@@ -170,7 +182,9 @@ def main(
     if not all(word.isdecimal() and int(word) for word in words):
         raise typer.BadParameter("--partitions takes positive numbers, such as 12,64")
     folders = {"current": None} | ({"baseline": baseline} if baseline else {})
-    results = {count: measure(folders, count, rows, rounds) for count in map(int, words)}
+    results = {
+        count: measure(folders, count, rows, rounds, cache=cache) for count in map(int, words)
+    }
     print(*report(results, rows), sep="\n")
 
 
