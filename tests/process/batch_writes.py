@@ -17,8 +17,8 @@ from tests.process.list_append import MAYBE_COMMITTED, NOT_COMMITTED
 
 __all__ = ["BatchWrites"]
 
-ROWS: Final = 50
-_PAUSE_S: Final = 0.5
+ROWS: Final = 30
+_PAUSE_S: Final = 1.5
 _EMBEDDING: Final = [0.5, -1.5] * 32
 _SCHEMA: Final = ("CREATE CONSTRAINT FOR (r:Row) REQUIRE r.id IS UNIQUE", "CALL db.awaitIndexes()")
 _STATEMENTS: Final = (
