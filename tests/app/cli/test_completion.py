@@ -92,7 +92,7 @@ def test_tab_completion_proposes_candidates(shell: str, url: str, tmp_path: Path
     def press(line: str) -> list[str]:
         return proposed(shell, line, tmp_path)
 
-    assert sorted(press("kotoba sta")) == ["standby", "status"]
+    assert sorted(press("kotoba sta")) == ["standby", "statements", "status"]
     assert press("kotoba members set node1 --role ") == ["voter", "witness"]
     assert press(f"kotoba --url {url} members remove ") == ["node1", "node2"]
     assert press(f"kotoba members remove node2 --url {url} --f") == ["--force"]
