@@ -8,6 +8,9 @@
 A crash is any exception but a request to exit, which includes PyO3's ``PanicException``. It goes to
 the event loop's exception handler, which logs it in production and fails the run in the simulator.
 Health, metrics and issues read :meth:`Supervisor.statuses`.
+
+Any long-lived task may be the first to read a damaged block. That is no crash: the engine reports
+the damage, and the server stops its tasks to repair the store.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from cluster_core.common.status import TaskStatus
+from cluster_core.errors import StorageDamaged
 
 __all__ = ["Supervisor", "is_crash", "report_failure", "spawn"]
 
@@ -126,9 +130,10 @@ async def _restart_on_crash(name: str, work: Work, history: _History, *, may_ret
         if supervising.cancelling() or (error is None and may_return):
             return
         backoff_s = min(2 * backoff_s, BACKOFF_S_MAX) if history.is_failing else BACKOFF_S_MIN
-        history.add(error)
-        how = "returned unexpectedly" if error is None else "crashed"
-        _log_crash(supervising, f"{how}; restarting it in {backoff_s:g} s", error)
+        if not isinstance(error, StorageDamaged):
+            history.add(error)
+            how = "returned unexpectedly" if error is None else "crashed"
+            _log_crash(supervising, f"{how}; restarting it in {backoff_s:g} s", error)
         await asyncio.sleep(backoff_s)
 
 

@@ -17,6 +17,7 @@ from cluster_core.common.supervision import (
     report_failure,
     spawn,
 )
+from cluster_core.errors import StorageDamaged
 from tests.documents import ROOT
 from tests.simulation.harness.loop import SimLoop
 
@@ -36,6 +37,22 @@ def run(scenario):
 async def stop(task):
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
+
+
+def test_a_task_that_reads_a_damaged_block_has_not_crashed():
+    starts = []
+
+    async def work():
+        starts.append(True)
+        raise StorageDamaged("a bad block")
+
+    async def scenario(supervisor):
+        task = supervisor.start("work", work)
+        await asyncio.sleep(0.25)
+        assert (len(starts), supervisor.failing()) == (3, [])
+        await stop(task)
+
+    assert run(scenario) == []
 
 
 @pytest.mark.parametrize("error", [KeyError(), Panic(), asyncio.CancelledError(), None])
