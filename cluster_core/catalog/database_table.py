@@ -21,6 +21,7 @@ from cluster_core.topology.placement.table import GroupTable, initial_group
 __all__ = [
     "COUNTERS_KEY",
     "DEFAULT_NAME",
+    "NAME_PATTERN",
     "SYSTEM_NAME",
     "Counters",
     "DatabaseId",
@@ -39,7 +40,7 @@ __all__ = [
 DEFAULT_NAME: Final = "neo4j"
 SYSTEM_NAME: Final = "system"
 
-_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{1,61}[A-Za-z0-9]")
+NAME_PATTERN: Final = "^[A-Za-z0-9][A-Za-z0-9.-]{1,61}[A-Za-z0-9]$"
 
 COUNTERS_KEY: Final = keys.state(META_GROUP, b"database-counters")
 
@@ -124,7 +125,7 @@ def decode_counters(value: bytes | None) -> Counters:
 
 def valid_name(name: str) -> str:
     """Return the name of a new database in lower case. Raises InvalidRequest."""
-    if not _NAME.fullmatch(name):
+    if not re.fullmatch(NAME_PATTERN, name):
         why = (
             "must be 3 to 63 ASCII letters, digits, dots or dashes, and begin and end with a "
             "letter or a digit"

@@ -69,6 +69,7 @@ BEYOND_SCHEMAS: Final = (
     # Texts that no pattern describes.
     "is not a CID",
     "and not begin with backup-",  # the name of a pin
+    "must not begin with `system`",  # the name of a database
     "must be the absolute path of a folder",
     "must have a path of letters",
     "invalid temporal value: ",
@@ -111,6 +112,8 @@ def filter_failure(
     """Return True if the reported failure is a real one."""
     if failure.code == "ST201":  # "invalid request not refused", but 413 is a refusal too
         return response.status_code < 400 and not _is_refused_in_a_batch(case, response)
+    if failure.code == "ST302":  # it guesses that a new database's id is its name in the path
+        return not str(case.path_parameters.get("database", "")).isdigit()
     if failure.code not in ("ST101", "ST202"):
         return True
     problem = response.json()

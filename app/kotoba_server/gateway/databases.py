@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from starlette.types import Scope
 
+from cluster_core.catalog.database_table import NAME_PATTERN
 from kotoba_server.gateway.paths import DATABASE_PREFIX
 from kotoba_server.gateway.ports import Database, Graph
 
@@ -41,7 +42,7 @@ _PARAMETER: Final = {
     "in": "path",
     "required": True,
     "description": "The name of the database, in any case.",
-    "schema": {"type": "string", "maxLength": 63, "examples": ["neo4j"]},
+    "schema": {"type": "string", "maxLength": 63, "pattern": NAME_PATTERN, "examples": ["neo4j"]},
 }
 
 

@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from cluster_core.catalog.database_table import NAME_PATTERN
 from cluster_core.catalog.databases import PARTITIONS_MAX
 from kotoba_server.gateway.schemas.values import InstantText, RequestModel, ResponseModel
 
@@ -20,6 +21,7 @@ class DatabaseRequest(RequestModel):
         Field(
             description="3 to 63 ASCII letters, digits, dots or dashes. Case does not matter.",
             max_length=63,
+            json_schema_extra={"pattern": NAME_PATTERN},  # the catalog checks it, and says why
             examples=["shop"],
         ),
     ]
