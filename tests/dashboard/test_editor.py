@@ -117,6 +117,9 @@ def test_saved_queries_persist_hold_no_password_and_are_private_after_sign_in(vi
         page,
         "CREATE USER bob SET PASSWORD 'bob-secret' CHANGE NOT REQUIRED; GRANT ROLE admin TO bob",
     )
+    with Client(*cluster.urls, user="ada", password="ada-secret") as db:
+        admins = "SHOW USERS YIELD user, roles WHERE 'admin' IN roles RETURN user"
+        eventually(lambda: len(db.cypher(admins)) == 2)  # signing out would end the script
     save(page, "Private", "RETURN 3")
     page.keyboard.press("Escape")
     save(page, "Lasting", "RETURN 4", is_kept=True)

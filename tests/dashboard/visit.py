@@ -117,6 +117,7 @@ def write(page: Any, script: str) -> Any:
 
 def run(page: Any, script: str) -> None:
     """Run a script once the opening view has filled the editor, and wait for its end."""
+    page.get_by_role("textbox", name="Query").wait_for()  # a loading page has no placeholder either
     eventually(lambda: not page.locator(".cm-placeholder").count())
     write(page, script).press("Control+Enter")
     button(page, "Run").wait_for()
