@@ -258,6 +258,9 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
             world.add(peers=world.nodes[:3]).start()
         await world.until_ready()
         await until_rest(node)
+        # A server drops a moved replica after the move has ended, which interrupts an advance.
+        await asyncio.sleep(0.5)  # simulated time
+        assert cache_of(node).latest.held is None
         assert await answers(node) == expected
         await world.until(
             lambda: cache_of(node).latest.held == own_partitions(node), 20, "it is sharded"
