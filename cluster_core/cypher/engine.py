@@ -422,7 +422,7 @@ class _QueryProgram:
         plan = await self._variant(plan, run.parameters)
         if (usage := run.store.usage) is not None and usage.fingerprint == self.fingerprint:
             if not plan.outline:
-                plan.outline = await self._planning(partial(outline_of, plan.pipeline, self.text))
+                plan.outline = await self._planning(partial(outline_of, plan.pipeline))
             usage.plan = plan.outline
         parts = self._execute(plan, run, columns, stream=stream)
         table = await anext(parts)

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.columns.shard import Traffic
-from cluster_core.cypher.parser.fingerprints import strings_of, without_values
+from cluster_core.cypher.parser.fingerprints import without_values
 from cluster_core.cypher.runtime.cached.fragments import Scatter
 from cluster_core.cypher.runtime.cached.overlay import Overlay
 from cluster_core.cypher.runtime.context import PieceUsage, ResourceUsage
@@ -56,9 +56,9 @@ def explained(
     )
 
 
-def outline_of(pipeline: Pipeline, text: str) -> bytes:
-    """Encode a plan without the literals of its statement, ``text``, in a bounded size."""
-    strings, room = strings_of(text), _OUTLINE_STEPS_MAX
+def outline_of(pipeline: Pipeline) -> bytes:
+    """Encode a plan without the literals of its statement, in a bounded size."""
+    room = _OUTLINE_STEPS_MAX
 
     def outlined(step: PlanStep) -> PlanStep:
         nonlocal room
@@ -66,7 +66,7 @@ def outline_of(pipeline: Pipeline, text: str) -> bytes:
             return PlanStep(name="…")
         return replace(
             step,
-            details=without_values(step.details, strings),
+            details=without_values(step.details),
             variables=[name for name in step.variables[:_VARIABLES_MAX] if name.isidentifier()],
             children=[outlined(child) for child in step.children if room >= 0],
         )

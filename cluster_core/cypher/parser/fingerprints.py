@@ -7,12 +7,11 @@ share. A fingerprint has neither, so it may be kept and shown.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
 from typing import Final
 
 from cluster_core.common.security.redaction import redacted
 
-__all__ = ["fingerprint_of", "strings_of", "without_values"]
+__all__ = ["fingerprint_of", "without_values"]
 
 CHARACTERS_MAX: Final = 4_000
 """Statements that agree in so many characters share a fingerprint."""
@@ -24,9 +23,9 @@ _BOUNDS: Final = r"\*\d{0,3}\.\.\d{0,3}(?=\s*+(?:\{|\]\s*+-\s*+[>(]))"
 """The length of a relationship pattern. What follows tells it from a slice, ``list[a*1..2]``."""
 _VALUES: Final = rf"""
     (?P<bounds>{_BOUNDS}) | (?P<gap>(?:\s++|//[^\n]*+|/\*.*?(?:\*/|\Z))+)
-  | (?P<string>{_STRING}) | ['"].* | {_NUMBER} | (?<![\w$.])(?i:true|false)\b"""
+  | {_STRING} | ['"].* | {_NUMBER} | (?<![\w$.])(?i:true|false)\b"""
 _IN_STATEMENT: Final = re.compile(rf"(?P<name>`[^`]*+`) | {_VALUES}", re.VERBOSE | re.DOTALL)
-_IN_PLAN: Final = re.compile(_VALUES, re.VERBOSE | re.DOTALL)
+_STRING_OR_COMMENT: Final = re.compile(r"""['"]|/[/*]""")
 _REPEATED: Final = re.compile(r"(`[^`]*+`)|(?:(?<=\[)|(?<=\[ ))(\?|\{[^{}`]*+\})(?:, ?\2)+")
 
 
@@ -36,35 +35,24 @@ def fingerprint_of(text: str) -> str:
     >>> fingerprint_of("UNWIND [{a: 0x1f}, {a: true}] AS row // secret\\n RETURN [?, 'x'], $1")
     'UNWIND [{a: ?}, …] AS row RETURN [?, …], $1'
     """
-
-    def replaced(found: re.Match[str]) -> str:
-        return found["name"] or found["bounds"] or (" " if found["gap"] else "?")
-
-    plain = _IN_STATEMENT.sub(replaced, redacted(text[:_READ_MAX])).strip()
+    plain = _IN_STATEMENT.sub(_replaced, redacted(text[:_READ_MAX])).strip()
     plain = _REPEATED.sub(lambda found: found[1] or f"{found[2]}, …", plain)
     is_cut = len(text) > _READ_MAX or len(plain) > CHARACTERS_MAX
     return plain[:CHARACTERS_MAX].encode(errors="replace").decode() + "…" * is_cut
 
 
-def strings_of(text: str) -> set[str]:
-    """Return the string literals at the start of a statement, as they are written."""
-    return {found[0] for found in _IN_STATEMENT.finditer(text[:_READ_MAX]) if found["string"]}
-
-
-def without_values(details: str, strings: Collection[str]) -> str:
+def without_values(details: str) -> str:
     """Replace the literals in the description of an operator.
 
-    It is made of abridged expressions and unquoted names, so its quotes need not pair up. It
-    therefore ends at the first string that is not one of the statement's ``strings``.
+    A description is made of abridged expressions and unquoted names, with line breaks removed.
+    The end of a string or comment cannot be found in it, so the result stops where one begins.
 
-    >>> without_values("n.a = 'one' AND n.b = 'cut AND n.c = 'two'", {"'one'", "'two'"})
+    >>> without_values("n.a = 1 AND n.b = 'cut AND n.c = 'two'")
     'n.a = ? AND n.b = ?…'
     """
-    pieces, end = list[str](), 0
-    for found in _IN_PLAN.finditer(details):
-        pieces += details[end : found.start()], found["bounds"] or (" " if found["gap"] else "?")
-        end = found.end()
-        is_comment = found["gap"] and "/" in found[0]
-        if is_comment or (found[0][0] in "'\"" and found[0] not in strings):
-            return "".join(pieces) + "…"
-    return "".join(pieces) + details[end:]
+    head, *rest = _STRING_OR_COMMENT.split(details, maxsplit=1)
+    return _IN_STATEMENT.sub(_replaced, head.replace("`", "")) + ("?…" if rest else "")
+
+
+def _replaced(found: re.Match[str]) -> str:
+    return found["name"] or found["bounds"] or (" " if found["gap"] else "?")

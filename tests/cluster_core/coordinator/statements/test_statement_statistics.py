@@ -83,8 +83,10 @@ async def test_statements_that_differ_in_values_share_a_row(cluster):
         "CALL apoc.cypher.run('MATCH (zqxj) RETURN zqxj', {})",
         "CREATE INDEX $secret FOR (n:A) ON n.a OPTIONS {indexProvider: 'range-1.0'}",
         "CREATE USER ann SET PASSWORD 'zqxj-zqxj-zqxj'",
+        "MATCH (`a'`) WHERE `a'`.b > 'zqxj' RETURN '`.b > '",
+        "MATCH (n) WHERE n.`a``` > 90210 + n.`b` RETURN n",
     ],
-    ids=range(11),
+    ids=range(13),
 )
 async def test_no_literal_parameter_comment_or_password_is_kept(cluster, statement):
     await rows_of(cluster, statement, secret="zqxj")
