@@ -41,7 +41,7 @@ STATEMENTS: Final = {
     "MERGE relationship": f"{_BY_KEY} MATCH (o:Customer {{id: r.by}}) MERGE (o)-[:REFERRED]->(c)",
     "SET": f"{_BY_KEY} SET c.born = 2021",
 }
-"""What follows ``UNWIND $rows AS r``. Each changes one entity for each row."""
+"""The clauses after ``UNWIND $rows AS r``. Each statement changes one entity per row."""
 
 DIMENSIONS: Final = 1_536
 ROWS_PER_EMBEDDING: Final = 10
@@ -52,6 +52,7 @@ _READY_S: Final = 120.0
 _DRAIN_S: Final = 0.15
 """Intents are resolved, and followers apply them, within this time after the response."""
 _IDLE_S: Final = 2.0
+"""The window in which the CPU time of an idle cluster is measured."""
 
 Samples = dict[str, dict[str, list[float]]]
 """The CPU seconds of each batch, by statement and release."""

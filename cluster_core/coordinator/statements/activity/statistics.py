@@ -1,8 +1,8 @@
 """The statement statistics of one server: a bounded table of totals, by fingerprint.
 
 Each client's credentials have their own entries in each database, so a report can leave out those
-of others. When the table is full, whoever holds most of it loses the entries with the least recent
-time. A tenant that sends ever new statements thus displaces only its own.
+of others. When the table is full, entries are evicted from the largest owner, starting with those
+that took the least time recently. A tenant that keeps sending new statements evicts only its own.
 """
 
 from __future__ import annotations
