@@ -221,6 +221,8 @@ class CreateIndex(Placed):
     options: Expression | None = None
     labels: list[str] = field(default_factory=list)
     """The labels or types of a search index, whose ``label`` is empty."""
+    filter_properties: list[str] = field(default_factory=list)
+    """The properties after ``WITH`` of a vector index, which ``SEARCH`` can filter by."""
 
     @property
     def is_constraint(self) -> bool:
