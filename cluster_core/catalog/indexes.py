@@ -26,6 +26,7 @@ from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, NodeId, Timestamp
 from cluster_core.common.versions import (
     BULK_KEY_CLAIMS,
+    FILTERED_VECTORS,
     INDEX_KINDS,
     MANY_INDEXES,
     require_version,
@@ -463,6 +464,10 @@ def require_kinds(indexes: Collection[IndexDefinition], cluster_version: int) ->
     for index in indexes:
         if not is_plain(index):
             require_version(cluster_version, *kind_named(declared_kind(index)).gate)
+        labels = () if index.search is None else index.search.labels
+        if index.kind == "vector" and max(len(labels), len(index.composite)) > 1:
+            feature = "a vector index with filter properties, or several labels or types,"
+            require_version(cluster_version, FILTERED_VECTORS, feature)
 
 
 def declare_in(

@@ -13,6 +13,9 @@ from cluster_core.errors import InvalidRequest
 COMPATIBILITY_LEVELS: Final = 10
 """The member list records a compatibility level, which an older leader would drop."""
 
+FILTERED_VECTORS: Final = 10
+"""Vector indexes with filter properties, or with several labels or types."""
+
 NON_FINITE_FLOATS: Final = 10
 """NaN and infinity in blocks (``graph/model/value_gates.py``)."""
 

@@ -25,7 +25,7 @@ async def create_index(command: CreateIndex, name: str, options: Datum, store: S
         check_options(command.kind, options)
     wanted = Index(
         command.label,
-        tuple(command.properties),
+        (*command.properties, *command.filter_properties),
         kind_named(command.kind).is_unique,
         name,
         for_relationships=command.for_relationships,

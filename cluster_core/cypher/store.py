@@ -46,6 +46,7 @@ from cluster_core.graph.indexes.definitions import SearchSchema, default_name
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
+from cluster_core.search.filters import Condition
 
 __all__ = [
     "BatchOutcome",
@@ -160,6 +161,9 @@ class IndexQuery(NamedTuple):
     skip: int = 0
     limit: int | None = None
     analyzer: str | None = None
+    where: Sequence[Condition] = ()
+    is_clause: bool = False
+    """It comes from ``SEARCH``, whose errors are not those of a procedure."""
 
 
 class Cardinality(Protocol):
@@ -262,7 +266,7 @@ class Reads(Protocol):
         """Yield pages of hits with their scores, best first. Nodes may be unloaded.
 
         ``keep`` counts the bytes that are held, and ``traffic`` the answers to a sharded search.
-        Raises ProcedureCallFailed for a missing index and for an invalid query.
+        Raises a CypherError for a missing index and for an invalid query.
         """
         ...
 

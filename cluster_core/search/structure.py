@@ -21,6 +21,7 @@ from typing import ClassVar, NamedTuple, Protocol, TypeVar
 
 from cluster_core.columns.arrays import Array
 from cluster_core.graph.model.values import Value
+from cluster_core.search.filters import Condition
 from cluster_core.search.workers import Spend, unmetered
 
 __all__ = ["Hits", "Structure"]
@@ -52,10 +53,13 @@ class Structure(Protocol[Entry, Query]):
     def entry_of(self, properties: Mapping[str, Value]) -> Entry | None:
         """Return the content to index, or None if the entity is left out. Never raises."""
 
-    def parse(self, query: Value, analyzer: str | None = None) -> Query:
+    def parse(
+        self, query: Value, analyzer: str | None = None, where: Sequence[Condition] = ()
+    ) -> Query:
         """Validate a user's query. Raises a client error that names what is wrong.
 
-        Only a full-text query can name an ``analyzer``, which replaces that of the index.
+        Only a full-text query can name an ``analyzer``, which replaces that of the index. Only a
+        vector query can have conditions, which all of its matches meet.
         """
 
     def add(self, first_row: int, entries: Sequence[Entry]) -> None:

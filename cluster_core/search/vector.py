@@ -1,7 +1,7 @@
 """Vector index: its settings, and the search structure over one property.
 
 Vectors of different lengths are kept in separate spaces (``vector_space.py``), and a query searches
-only the space of its own length.
+only the space of its own length. Any further properties are filter properties (``filters.py``).
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from threading import Lock
-from typing import ClassVar, Final, cast
+from typing import ClassVar, Final, NamedTuple, cast
 
 import numpy as np
 
@@ -18,6 +18,7 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.similarity import SIMILARITIES
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
+from cluster_core.search.filters import Condition, Filters, Keys
 from cluster_core.search.structure import Hits
 from cluster_core.search.vector_graph import GraphOptions
 from cluster_core.search.vector_space import VectorSpace
@@ -41,6 +42,7 @@ _DEFAULTS: Final[Mapping[str, Value]] = {
 _INTEGERS_MAX: Final = {_DIMENSIONS: DIMENSIONS_MAX, _M: 512, _EF_CONSTRUCTION: 3_200}
 _SEARCH_US: Final = 30
 _SCORED_BYTES: Final = 48
+_MASK_BYTES: Final = 3
 
 
 def vector_config(index_config: Mapping[str, Value]) -> dict[str, Value]:
@@ -64,13 +66,23 @@ def vector_config(index_config: Mapping[str, Value]) -> dict[str, Value]:
     return dict(sorted(config.items()))
 
 
+class _Entry(NamedTuple):
+    vector: Array
+    keys: Keys
+
+
+class _Query(NamedTuple):
+    vector: Array
+    where: Sequence[Condition]
+
+
 class VectorStructure:
-    """A :class:`~cluster_core.search.structure.Structure` whose entries and queries are vectors."""
+    """The :class:`~cluster_core.search.structure.Structure` of a vector index."""
 
     saves_maintenance: ClassVar = True
 
     def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
-        (self._property,) = properties
+        self._property, self._filters = properties[0], Filters(properties[1:])
         config = vector_config(config)
         self._dimensions = cast("int | None", config.get(_DIMENSIONS))
         self._similarity = SIMILARITIES[str(config[_SIMILARITY]).lower()]
@@ -86,38 +98,43 @@ class VectorStructure:
 
     @property
     def size_bytes(self) -> int:
-        return sum(space.size_bytes for space in list(self._spaces.values()))
+        vector_bytes = sum(space.size_bytes for space in list(self._spaces.values()))
+        return vector_bytes + self._filters.size_bytes
 
     @property
     def backlog(self) -> int:
         additions = sum(space.backlog for space in list(self._spaces.values()))
         return additions + sum(map(len, self._removed))
 
-    def entry_of(self, properties: Mapping[str, Value]) -> Array | None:
+    def entry_of(self, properties: Mapping[str, Value]) -> _Entry | None:
         value = properties.get(self._property)
         if type(value) is not list or not self._accepts(len(value)):
             return None
-        return self._similarity.vector_of(value)
+        vector = self._similarity.vector_of(value)
+        return None if vector is None else _Entry(vector, self._filters.keys_of(properties))
 
-    def parse(self, query: Value, analyzer: str | None = None) -> Array:
+    def parse(
+        self, query: Value, analyzer: str | None = None, where: Sequence[Condition] = ()
+    ) -> _Query:
+        self._filters.check(where)
         if type(query) is list and not self._accepts(len(query)):
             expected = self._dimensions or f"at most {DIMENSIONS_MAX}"
-            raise InvalidRequest(
-                f"the query vector has {len(query)} dimensions, but indexed vectors have {expected}"
-            )
+            detail = f"the query vector has {len(query)} dimensions, but indexed vectors have"
+            raise InvalidRequest(f"{detail} {expected}", dimensions=len(query))
         if (vector := self._similarity.vector_of(query)) is None:
             raise InvalidRequest(f"the query vector must be {self._similarity.requirement}")
-        return vector
+        return _Query(vector, where)
 
     def _accepts(self, dimensions: int) -> bool:
         return dimensions <= DIMENSIONS_MAX and self._dimensions in (None, dimensions)
 
-    def add(self, first_row: int, entries: Sequence[Array]) -> None:
+    def add(self, first_row: int, entries: Sequence[_Entry]) -> None:
+        self._filters.add(first_row, [entry.keys for entry in entries])
         groups = defaultdict[int, list[int]](list)
         for row, entry in enumerate(entries, first_row):
-            groups[len(entry)].append(row)
+            groups[len(entry.vector)].append(row)
         for dimensions, rows in groups.items():
-            self._space(dimensions).add(rows, [entries[row - first_row] for row in rows])
+            self._space(dimensions).add(rows, [entries[row - first_row].vector for row in rows])
 
     def _space(self, dimensions: int) -> VectorSpace:
         if dimensions not in self._spaces:
@@ -138,37 +155,47 @@ class VectorStructure:
             rows = np.concatenate(self._removed[:count])
             for space in list(self._spaces.values()):
                 space.remove(rows)
+            self._filters.remove(rows)
             del self._removed[:count]
 
-    def cost(self, query: Array, limit: int | None) -> int:
-        space = self._spaces.get(len(query))
-        return _SEARCH_US + (0 if space is None else space.cost(limit))
+    def cost(self, query: _Query, limit: int | None) -> int:
+        space = self._spaces.get(len(query.vector))
+        search_us = 0 if space is None else space.cost(limit)
+        return _SEARCH_US + self._filters.cost(query.where) + search_us
 
-    def working_bytes(self, query: Array, limit: int | None) -> int:
-        space = self._spaces.get(len(query))
-        return 0 if space is None else _SCORED_BYTES * space.scored_count(limit)
+    def working_bytes(self, query: _Query, limit: int | None) -> int:
+        if (space := self._spaces.get(len(query.vector))) is None:
+            return 0
+        mask_bytes = _MASK_BYTES * len(space) if query.where else 0
+        return mask_bytes + _SCORED_BYTES * space.scored_count(limit)
 
     def counts(
-        self, query: Array, is_visible: Array, extra: Sequence[Array], spend: Spend = unmetered
+        self, query: _Query, is_visible: Array, extra: Sequence[_Entry], spend: Spend = unmetered
     ) -> list[int]:
         return []
 
     def search(
         self,
-        query: Array,
+        query: _Query,
         limit: int | None,
         is_visible: Array,
-        extra: Sequence[Array],
+        extra: Sequence[_Entry],
         spend: Spend = unmetered,
         totals: Sequence[int] = (),
     ) -> Hits:
         rows, scores = EMPTY, np.zeros(0, np.float32)
-        if (space := self._spaces.get(len(query))) is not None:
-            rows, scores = space.search(query, limit, is_visible)
-        if own := [index for index, entry in enumerate(extra) if len(entry) == len(query)]:
-            matrix = np.stack([extra[index] for index in own])
+        vector, where = query
+        if (space := self._spaces.get(len(vector))) is not None:
+            is_candidate = self._filters.narrowed(is_visible, where)
+            rows, scores = space.search(vector, limit, is_candidate, spend)
+        if own := [
+            index
+            for index, entry in enumerate(extra)
+            if len(entry.vector) == len(vector) and self._filters.matches(entry.keys, where)
+        ]:
+            matrix = np.stack([extra[index].vector for index in own])
             rows = np.concatenate([rows, ~np.array(own)])
-            scores = np.concatenate([scores, self._similarity.scores(matrix, query)])
+            scores = np.concatenate([scores, self._similarity.scores(matrix, vector)])
         return _best(rows, scores, limit)
 
     def save(self, folder: Path) -> None:
@@ -176,9 +203,11 @@ class VectorStructure:
             self._apply_removals()
             for dimensions, space in list(self._spaces.items()):
                 space.save(folder / str(dimensions))
+            self._filters.save(folder)
 
     def load(self, folder: Path, row_count: int) -> None:
         try:
+            self._filters.load(folder, row_count)
             for file in sorted(folder.glob("*.vectors")):
                 self._space(int(file.stem)).load(folder / file.stem, row_count)
         except (OSError, EOFError) as error:

@@ -22,6 +22,7 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.matrix import Matrix
 from cluster_core.search.vector_copies import CopyGroups
 from cluster_core.search.vector_graph import Graph, GraphOptions
+from cluster_core.search.workers import Spend
 
 __all__ = ["SEARCH_WIDTH", "VectorSpace"]
 
@@ -141,14 +142,23 @@ class VectorSpace:
             return scoring
         return int(graph.cost(_width(limit))) + scoring + (_BUSY_US if graph.is_busy else 0)
 
-    def search(self, vector: Array, limit: int | None, is_visible: Array) -> tuple[Array, Array]:
-        """Return visible rows that include the best ``limit``, and their scores, in any order."""
-        slots = None if limit is None else self._candidates(vector, limit, is_visible)
+    def search(
+        self, vector: Array, limit: int | None, is_visible: Array, spend: Spend
+    ) -> tuple[Array, Array]:
+        """Return visible rows that include the best ``limit``, and their scores, in any order.
+
+        :meth:`cost` does not know the mask, so each step is announced to ``spend`` before it runs.
+        """
+        slots = None if limit is None else self._candidates(vector, limit, is_visible, spend)
         if slots is None:
-            slots = self._visible(np.arange(self._end), is_visible)
+            rows = self._rows[: self._end]
+            slots = np.append(is_visible, False).take(rows, mode="clip").nonzero()[0]
+        spend(_exact_cost(len(slots), self._dimensions))
         return self._rows.take(slots), self._matrix.scores(self._options.similarity, slots, vector)
 
-    def _candidates(self, vector: Array, limit: int, is_visible: Array) -> Array | None:
+    def _candidates(
+        self, vector: Array, limit: int, is_visible: Array, spend: Spend
+    ) -> Array | None:
         """Search the graph, more widely if few rows are visible. None asks for an exact search."""
         # Read first: a vector that enters the graph meanwhile is found twice rather than never.
         pending, graph = self._pending, self._graph
@@ -157,6 +167,7 @@ class VectorSpace:
         visible = min(int(np.count_nonzero(is_visible)), len(self))
         width, wanted = _width(limit) * len(self) // max(visible, 1), 2 * limit + _SPARE_CANDIDATES
         while self._is_faster(graph, width, visible - len(pending)):
+            spend(graph.cost(width))
             found = self._members(graph.nearest(vector, width), wanted, is_visible)
             if found is not None:
                 if len(pending):

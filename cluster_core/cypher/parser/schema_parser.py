@@ -139,10 +139,9 @@ def _head(parser: ExpressionParser, kind: str) -> tuple[CreateIndex, str]:
 def _create_index(parser: ExpressionParser, kind: str) -> CreateIndex:
     command, variable = _head(parser, kind)
     parser.expect("ON")
-    if KINDS[kind].is_multi_label:
-        parser.expect("EACH", "[")
-        command.properties = parser.separated(lambda: _property(parser, variable))
-        parser.expect("]")
+    if KINDS[kind].has_each:
+        parser.expect("EACH")
+        command.properties = _property_list(parser, variable)
     elif kind != "lookup":
         command.properties = _properties(parser, variable)
     else:
@@ -153,6 +152,8 @@ def _create_index(parser: ExpressionParser, kind: str) -> CreateIndex:
             parser.expect("EACH", "LABELS", "(")
         _expect_variable(parser, variable)
         parser.expect(")")
+    if KINDS[kind].has_filters and parser.accept("WITH"):
+        command.filter_properties = _property_list(parser, variable)
     return _finish(parser, command)
 
 
@@ -204,6 +205,13 @@ def _properties(parser: ExpressionParser, variable: str) -> list[str]:
         return [_property(parser, variable)]
     properties = parser.separated(lambda: _property(parser, variable))
     parser.expect(")")
+    return properties
+
+
+def _property_list(parser: ExpressionParser, variable: str) -> list[str]:
+    parser.expect("[")
+    properties = parser.separated(lambda: _property(parser, variable))
+    parser.expect("]")
     return properties
 
 

@@ -73,11 +73,14 @@ def _create_statement(index: Index) -> str:
     element = f"{variable}:{'|'.join(map(_quoted, index.labels))}" if index.labels else variable
     pattern = f"()-[{element}]-()" if index.for_relationships else f"({element})"
     head = f"{_quoted(index.name)} FOR {pattern}"
-    properties = f"({', '.join(f'{variable}.{_quoted(it)}' for it in index.properties)})"
+    names = [f"{variable}.{_quoted(it)}" for it in index.properties]
+    properties = f"({', '.join(names)})"
     if index.kind == "lookup":
         properties = "EACH type(r)" if index.for_relationships else "EACH labels(n)"
-    if kind.is_multi_label:
-        properties = f"EACH [{properties[1:-1]}]"
+    if kind.has_each:
+        properties = f"EACH [{', '.join(names)}]"
+    if kind.has_filters and names[1:]:
+        properties = f"({names[0]}) WITH [{', '.join(names[1:])}]"
     if (search := index.search) is not None:
         config = ",".join(f"{_quoted(name)}: {_literal(value)}" for name, value in search.config)
         is_default = search.provider == kind.providers[0]

@@ -1,4 +1,4 @@
-"""The procedures of vector and full-text indexes."""
+"""The procedures of vector and full-text indexes, and those that run a ``SEARCH`` clause."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final
 
-from cluster_core.cypher.errors import ProcedureCallFailed
+from cluster_core.cypher.errors import ProcedureCallFailed, argument_error, type_error
 from cluster_core.cypher.index_creation import checked_name, create_index
 from cluster_core.cypher.parser.clauses import CreateIndex
 from cluster_core.cypher.procedures.arguments import option, present
+from cluster_core.cypher.procedures.search_filter import condition_of
 from cluster_core.cypher.procedures.signatures import (
     Invocation,
     Pages,
@@ -19,13 +20,15 @@ from cluster_core.cypher.procedures.signatures import (
     built_in,
 )
 from cluster_core.cypher.store import IndexQuery, Of, Store
-from cluster_core.cypher.values import Datum, Kind
+from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.search.text import ANALYZERS
 
-__all__ = ["TABLE"]
+__all__ = ["SEARCH_PROCEDURES", "TABLE"]
 
 _SEARCH_WORK: Final = 1_000
 """A search may run on the event loop, for up to twice as many microseconds."""
+_LIMIT_MAX: Final = (1 << 31) - 1
+_RANGE_BYTES: Final = 150
 
 
 async def _hits(call: Invocation, query: IndexQuery) -> Pages:
@@ -40,6 +43,32 @@ def _nearest(of: Of, call: Invocation, name: Datum, count: Datum, vector: Datum)
         raise ProcedureCallFailed("`numberOfNearestNeighbours` must be positive")
     name, vector = present(name, "indexName"), present(vector, "query")
     return _hits(call, IndexQuery(name, "vector", of, vector, limit=count))
+
+
+async def _search(
+    of: Of, call: Invocation, name: Datum, limit: Datum, vector: Datum, predicates: Datum
+) -> Pages:
+    """A null vector has no neighbours, but the index and the predicates must still be valid."""
+    if vector is not None and type(vector) is not list:
+        raise type_error(f"SEARCH takes a list of numbers after FOR, not {kind_of(vector)}")
+    count, where = 0 if vector is None else _search_limit(limit), []
+    for key, operator, value in predicates:
+        where.append(condition := await condition_of(key, operator, value, call.spend))
+        call.keep(sum(_RANGE_BYTES + len(begin) + len(end) for begin, end in condition.ranges))
+    query = IndexQuery(name, "vector", of, vector, limit=count, where=where, is_clause=True)
+    async with aclosing(_hits(call, query)) as pages:
+        async for page in pages:
+            yield page
+
+
+def _search_limit(limit: Datum) -> int:
+    """As in Neo4j, a float will do, which is what JavaScript sends."""
+    if type(limit) not in (int, float):
+        given = "null" if limit is None else kind_of(limit)
+        raise type_error(f"the LIMIT of SEARCH must be an integer, not {given}")
+    if not 0 <= limit <= _LIMIT_MAX:
+        raise argument_error(f"the LIMIT of SEARCH must be from 0 to {_LIMIT_MAX:,}, not {limit}")
+    return int(limit)
 
 
 def _matching(of: Of, call: Invocation, name: Datum, text: Datum, options: Datum) -> Pages:
@@ -92,6 +121,22 @@ def _queries(of: Of, noun: str, kind: Kind) -> Iterator[Procedure]:
         {},
     )
 
+
+def _search_procedure(of: Of, kind: Kind) -> Procedure:
+    return built_in(
+        "SEARCH",
+        {"indexName": Kind.STRING, "limit": Kind.ANY, "vector": Kind.ANY, "filter": Kind.LIST},
+        {"element": kind, "score": Kind.FLOAT},
+        partial(_search, of),
+        "Returns the nearest elements that satisfy every [property, operator, value], best first.",
+    )
+
+
+SEARCH_PROCEDURES: Final[dict[Of, Procedure]] = {
+    "nodes": _search_procedure("nodes", Kind.NODE),
+    "edges": _search_procedure("edges", Kind.RELATIONSHIP),
+}
+"""What a ``SEARCH`` clause calls. They are in no table, so no statement can name them."""
 
 TABLE: Final = (
     *_queries("nodes", "node", Kind.NODE),

@@ -129,7 +129,10 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True, gc=False):
     kind: str = "range"
     """A name from ``kinds.py``, but ``range`` for a uniqueness constraint."""
     composite: tuple[str, ...] = ()
-    """The properties in the declared order, if there are several or this is a search index."""
+    """The properties in the declared order, if there are several or this is a search index.
+
+    In a vector index, those after the first are its filter properties.
+    """
     property_type: str = ""
     """The types that a type constraint allows, such as ``INTEGER | LIST<STRING NOT NULL>``."""
     search: SearchSchema | None = None

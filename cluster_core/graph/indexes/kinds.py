@@ -36,7 +36,11 @@ class IndexKind(NamedTuple):
     is_search: bool = False
     """Each server derives its content, so it has a ``SearchSchema`` and no entries."""
     is_multi_label: bool = False
-    """It is declared as ``FOR (n:A|B) ON EACH [n.a, n.b]``."""
+    """It may be declared ``FOR (n:A|B)``."""
+    has_each: bool = False
+    """Its properties are declared as ``ON EACH [n.a, n.b]``."""
+    has_filters: bool = False
+    """It may be declared ``WITH [n.b, n.c]``. These follow its own property in the definition."""
     is_unique: bool = False
     """Each combination of values has at most one owner (``unique.py``)."""
     has_rule: bool = False
@@ -57,7 +61,12 @@ KINDS: Final = {
     "point": IndexKind("a point index", _INDEX_GATE, ("point-1.0",)),
     "lookup": IndexKind("a lookup index", _INDEX_GATE, ("token-lookup-1.0",)),
     "vector": IndexKind(
-        "a vector index", _SEARCH_GATE, ("vector-2.0", "vector-1.0"), is_search=True
+        "a vector index",
+        _SEARCH_GATE,
+        ("vector-2.0", "vector-1.0"),
+        is_search=True,
+        is_multi_label=True,
+        has_filters=True,
     ),
     "fulltext": IndexKind(
         "a full-text index",
@@ -66,6 +75,7 @@ KINDS: Final = {
         is_composite=True,
         is_search=True,
         is_multi_label=True,
+        has_each=True,
     ),
     "unique": IndexKind(
         "a uniqueness constraint",

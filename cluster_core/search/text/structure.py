@@ -19,6 +19,7 @@ import numpy as np
 from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
+from cluster_core.search.filters import Condition
 from cluster_core.search.structure import Hits
 from cluster_core.search.text.analyzers import analyzer_named
 from cluster_core.search.text.candidates import CandidateSearch
@@ -115,7 +116,9 @@ class TextStructure:
         text = pack(words)
         return text if length_of(text) else ""
 
-    def parse(self, query: Value, analyzer: str | None = None) -> TextQuery:
+    def parse(
+        self, query: Value, analyzer: str | None = None, where: Sequence[Condition] = ()
+    ) -> TextQuery:
         """Parse a query, with another analyzer than the index's if one is named."""
         if not isinstance(query, str):
             raise InvalidRequest("A full-text query must be a string.")

@@ -13,6 +13,7 @@ from cluster_core.common.deadlines import Milliseconds
 from cluster_core.common.types import Partition
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.scan.host import ReadPoint
+from cluster_core.search.filters import Condition
 from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["SEARCH", "SearchAnswer", "SearchRequest"]
@@ -34,6 +35,8 @@ class SearchRequest(msgspec.Struct, array_like=True, frozen=True):
     totals: list[_Count]
     """The statistics of the whole index."""
     timeout_ms: Milliseconds
+    where: list[Condition] = []
+    """No index has filter properties while a server that would ignore this is a member."""
 
     def __post_init__(self) -> None:
         if not 0 <= self.point.timestamp < TIMESTAMP_MAX:

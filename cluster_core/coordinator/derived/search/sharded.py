@@ -199,6 +199,7 @@ class ShardedSearcher:
             limit,
             totals,
             left_ms(deadline),
+            list(self._query.where),
         )
 
 
@@ -240,7 +241,7 @@ async def _answer(
     if not (chosen and (most := searcher.begin(request.hidden))):
         return SearchAnswer(chosen)
     searcher.restrict(chosen, searches.router.partitions)
-    query = searcher.structure.parse(cast("Value", request.query), request.analyzer)
+    query = searcher.structure.parse(cast("Value", request.query), request.analyzer, request.where)
     if not request.limit:
         return SearchAnswer(chosen, await searcher.counts(query))
     rows, scores = await searcher.best(query, min(request.limit, most), (), request.totals)

@@ -24,7 +24,7 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
-from cluster_core.cypher.errors import ProcedureCallFailed
+from cluster_core.cypher.errors import ProcedureCallFailed, argument_error, type_error
 from cluster_core.cypher.store import IndexQuery
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, Unavailable
@@ -68,6 +68,8 @@ class IndexSearch:
         self, query: IndexQuery, keep: Callable[[int], None], traffic: Traffic
     ) -> AsyncGenerator[_Page, None]:
         definition = await self._definition(query)
+        if query.is_clause and not query.limit:
+            return
         self._track(definition, query)
         point = await self._reader.point()
         if point.skip_intents:
@@ -112,6 +114,8 @@ class IndexSearch:
     async def _definition(self, query: IndexQuery) -> IndexDefinition:
         """Programs match the start of these messages, which is therefore Neo4j's."""
         found = await self._context.indexes.search_named(query.name, self._reader.deadline)
+        if query.is_clause:
+            return _checked_for_clause(found, query)
         if found is None or found.kind != query.kind:
             raise ProcedureCallFailed(
                 f"There is no such {query.kind} schema index: {query.name:.256}. "
@@ -190,6 +194,26 @@ class IndexSearch:
         return [(it, score) for it, score in found if it is not None and not it.deleted]
 
 
+def _checked_for_clause(index: IndexDefinition | None, query: IndexQuery) -> IndexDefinition:
+    """Return the index that ``SEARCH`` names, or raise an error with Neo4j's code."""
+    name = f"`{query.name:.256}`"
+    if index is None:
+        message = f"There is no vector index {name}. SHOW VECTOR INDEXES lists them."
+        raise argument_error(message).coded("Schema.IndexNotFound")
+    if index.kind != query.kind:
+        raise argument_error(f"SEARCH needs a vector index, but {name} is a full-text index")
+    if index.for_relationships != (query.of == "edges"):
+        noun = "relationship" if index.for_relationships else "node"
+        raise type_error(f"the index {name} is on {noun}s, so SEARCH needs a {noun} variable")
+    for key, _ in query.where:
+        if key not in index.composite[1:]:
+            raise argument_error(
+                f"`{key:.256}` is not a filter property of the index {name}; "
+                "list it after WITH in CREATE VECTOR INDEX"
+            ).coded("Statement.PropertyNotFound")
+    return index
+
+
 def _first_count(query: IndexQuery) -> int:
     limit = FIRST_HITS if query.limit is None else query.limit
     return query.skip + limit if limit else 0
@@ -197,9 +221,12 @@ def _first_count(query: IndexQuery) -> int:
 
 def _parsed(searcher: _Searcher, query: IndexQuery) -> Any:
     try:
-        return searcher.structure.parse(query.query, query.analyzer)
+        return searcher.structure.parse(query.query, query.analyzer, query.where)
     except InvalidRequest as error:
-        raise ProcedureCallFailed(error.detail) from None
+        if not query.is_clause:
+            raise ProcedureCallFailed(error.detail) from None
+        error_of = type_error if "dimensions" in error.extra else argument_error
+        raise error_of(error.detail) from None
 
 
 def _pages_of(hits: Hits) -> Iterator[Hits]:

@@ -106,7 +106,10 @@ async def test_a_duplicate_is_refused(server, command, fault):
 @pytest.mark.parametrize(
     ("statement", "message"),
     [
-        ("CREATE VECTOR INDEX FOR (n:A|B) ON n.v", "expected"),
+        ("CREATE TEXT INDEX FOR (n:A|B) ON n.v", "expected"),
+        ("CREATE TEXT INDEX FOR (n:A) ON n.v WITH [n.a]", "expected"),
+        ("CREATE VECTOR INDEX FOR (n:A) ON n.v WITH []", "expected"),
+        ("CREATE VECTOR INDEX FOR (n:A) ON n.v WITH [n.a, n.v]", "distinct"),
         ("CREATE VECTOR INDEX FOR (n:A) ON (n.v, n.w)", "exactly one property"),
         ("CREATE VECTOR INDEX FOR (n:A) ON n.v OPTIONS {indexProvider: 'x'}", "indexProvider"),
         ("CREATE VECTOR INDEX FOR (n:A) ON n.v OPTIONS {indexConfig: 1}", "must be a map"),
