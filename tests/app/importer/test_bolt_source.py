@@ -189,18 +189,18 @@ def test_an_index_that_only_memgraphs_command_lists_is_optional(command, omitted
 
 
 @pytest.mark.parametrize(("quantization", "is_enabled"), [("NONE", False), ("SCALAR", True)])
-def test_the_vector_indexes_of_neo4j_2026_are_reduced_or_explained(quantization, is_enabled):
+def test_the_vector_indexes_of_neo4j_2026_keep_their_filters_and_labels(quantization, is_enabled):
     options = {"indexConfig": {"vector.quantization.type": quantization}}
     indexes = [
-        row("filtered", "VECTOR", properties=["vector", "year"], options=options),
+        row("filtered", "VECTOR", properties=["vector", "year", "tenant"], options=options),
         row("wide", "VECTOR", labelsOrTypes=["A", "B"], options=options),
     ]
     schema = read_schema(Listings({"SHOW INDEXES": indexes, "SHOW CONSTRAINTS": []}))
-    (index,) = schema.definitions
-    assert " ON (e.`vector`) " in index.statement
-    assert index.config == {"vector.quantization.enabled": is_enabled}
-    assert schema.remarks == ["the filter properties of the index filtered: `year`"]
-    assert schema.omitted[0].endswith("create one for each of `A`, `B`")
+    filtered, wide = schema.definitions
+    assert " ON (e.`vector`) WITH [e.`year`, e.`tenant`] OPTIONS " in filtered.statement
+    assert " FOR (e:`A`|`B`) ON " in wide.statement
+    assert filtered.config == {"vector.quantization.enabled": is_enabled}
+    assert schema.remarks == schema.omitted == []
 
 
 def test_users_that_cannot_be_listed_are_only_a_remark():

@@ -142,12 +142,12 @@ def _index(row: Mapping[str, Any], remarks: list[str]) -> Definition:
     kind = _INDEX_KINDS.get(str(row.get("type")))
     if kind is None:
         raise _Unsupported(row.get("description") or f"the type {row.get('type')} is not supported")
-    if kind == "VECTOR":
-        row = _plain_vector_index(row, remarks)
     if kind == "LOOKUP":
         target = "(e) ON EACH labels(e)" if _is_of_nodes(row) else "()-[e]-() ON EACH type(e)"
     elif kind == "FULLTEXT":
         target = f"{_pattern(row)} ON EACH [{_properties(row)}]"
+    elif kind == "VECTOR" and (filters := _properties(row, slice(1, None))):
+        target = f"{_pattern(row)} ON ({_properties(row, slice(1))}) WITH [{filters}]"
     else:
         target = f"{_pattern(row)} ON ({_properties(row)})"
     statement = f"CREATE {kind} INDEX $name IF NOT EXISTS FOR {target}"
@@ -156,16 +156,6 @@ def _index(row: Mapping[str, Any], remarks: list[str]) -> Definition:
     statement += " OPTIONS {indexConfig: $config}"
     config = _config(kind.lower(), row, remarks)
     return Definition("index", _name(row), statement, _scope(row), config)
-
-
-def _plain_vector_index(row: Mapping[str, Any], remarks: list[str]) -> Mapping[str, Any]:
-    """Drop the filter properties, which Neo4j lists after the vector's."""
-    if len(labels := _quoted(row, "labelsOrTypes")) > 1:
-        why = "a vector index covers one label or type"
-        raise _Unsupported(f"{why}; create one for each of {', '.join(labels)}")
-    if filters := _quoted(row, "properties")[1:]:
-        remarks.append(f"the filter properties of the index {_name(row)}: {', '.join(filters)}")
-    return {**row, "properties": row["properties"][:1]}
 
 
 def _scope(row: Mapping[str, Any]) -> tuple[object, ...]:
@@ -211,8 +201,8 @@ def _pattern(row: Mapping[str, Any]) -> str:
     return f"(e:{labels})" if _is_of_nodes(row) else f"()-[e:{labels}]-()"
 
 
-def _properties(row: Mapping[str, Any]) -> str:
-    return ", ".join(f"e.{name}" for name in _quoted(row, "properties"))
+def _properties(row: Mapping[str, Any], part: slice = slice(None)) -> str:
+    return ", ".join(f"e.{name}" for name in _quoted(row, "properties")[part])
 
 
 def _quoted(row: Mapping[str, Any], column: str) -> list[str]:
