@@ -18,6 +18,7 @@ from cluster_core.cypher.procedures.algo import procedures as algo
 from cluster_core.cypher.procedures.apoc import (
     atomic,
     create,
+    dijkstra,
     dynamic,
     export,
     load,
@@ -27,6 +28,7 @@ from cluster_core.cypher.procedures.apoc import (
     periodic,
     refactor,
     rewire,
+    trees,
     type_properties,
 )
 from cluster_core.cypher.procedures.apoc import schema as apoc_schema
@@ -42,14 +44,15 @@ PROCEDURES: Final[dict[str, Procedure]] = {
     for subject in (
         *(administration, database, indexes, schema, search, settings, statistics),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
-        *(atomic, dynamic, export, load, rewire, type_properties),
+        *(atomic, dijkstra, dynamic, export, load, rewire, trees, type_properties),
         *(algo, cdc, gds),
     )
     for procedure in subject.TABLE
 }
 GRAPH_FUNCTIONS: Final[dict[str, Procedure]] = {
     function.name.lower(): function
-    for function in (*apoc_schema.FUNCTIONS, *dynamic.FUNCTIONS, *gds.FUNCTIONS)
+    for subject in (apoc_schema, dynamic, gds)
+    for function in subject.FUNCTIONS
 }
 """Functions that read the graph or the schema. They have to wait, so they run as procedures."""
 ALL_AGGREGATES: Final[dict[str, Aggregate | ProceduralAggregate]] = {

@@ -1,16 +1,15 @@
-"""``apoc.path.subgraph…`` and ``apoc.neighbors``: breadth-first searches that visit a node once.
+"""``apoc.path`` and ``apoc.neighbors``: the paths or nodes that a filtered traversal reaches.
 
-Each level is visited in the order of the node ids, so a ``limit`` always keeps the same nodes.
+A breadth-first search for nodes runs on the column cache if it can. It visits the nodes in the same
+order as on the store, so a ``limit`` always keeps the same ones.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import aclosing
 from functools import partial
-from itertools import chain
-from typing import Final, Literal
+from typing import Final
 
 import numpy as np
 
@@ -22,11 +21,11 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, Adjacent, adjacent
+from cluster_core.cypher.procedures.apoc.traversal import Traverser
 from cluster_core.cypher.procedures.arguments import (
     elements_of,
     flag_option,
     integer_option,
-    option,
 )
 from cluster_core.cypher.procedures.signatures import (
     Invocation,
@@ -37,113 +36,46 @@ from cluster_core.cypher.procedures.signatures import (
 )
 from cluster_core.cypher.sizes import ITEM_BYTES, require_room
 from cluster_core.cypher.values import Datum, Kind, Node
-from cluster_core.scan.plan import Direction
 
 __all__ = ["TABLE"]
 
 _PAGE: Final = 1_000
-_NODE_OPTIONS: Final = {
-    "allowed": ("allowlistNodes", "whitelistNodes"),
-    "denied": ("denylistNodes", "blacklistNodes"),
-    "ends": ("endNodes",),
-    "terminators": ("terminatorNodes",),
-}
-
-_Verdict = Literal["include", "pass", "last", "stop", "reject"]
-"""A node is returned and expanded, only expanded, only returned, or neither (the last two).
-
-Before ``minLevel``, only a rejected node ends a path.
-"""
-
-_FILTER_CHARACTERS_MAX: Final = 10_000
-_LABEL_SEPARATOR: Final = re.compile(r"(?<!\\):")
-
-
-def _terms(text: str) -> list[str]:
-    if len(text) > _FILTER_CHARACTERS_MAX:
-        raise argument_error(f"a filter may have at most {_FILTER_CHARACTERS_MAX:,} characters")
-    if "," in text:
-        raise argument_error("sequences of filters are not supported: use a quantified pattern")
-    return [term for part in text.split("|") if (term := part.strip())]
-
-
-def _relationship_filter(text: str) -> dict[Direction, tuple[str, ...] | None]:
-    """Return the types to follow in each direction, for ``KNOWS>|<OWNS``. None stands for all."""
-    names: dict[Direction, set[str]] = {"out": set(), "in": set()}
-    for term in _terms(text) or [""]:
-        name = term.strip("<>:` ")
-        if "<" not in term:
-            names["out"].add(name)
-        if ">" not in term or "<" in term:
-            names["in"].add(name)
-    return {side: None if "" in it else tuple(sorted(it)) for side, it in names.items() if it}
-
-
-class _LabelFilter:
-    """``-A`` rejects, ``/A`` ends a path, ``>A`` is returned, and ``+A`` or ``A`` is allowed."""
-
-    def __init__(self, text: str) -> None:
-        self._terms: dict[str, list[frozenset[str]]] = {sign: [] for sign in "-/>+"}
-        for term in _terms(text):
-            sign, name = (term[0], term[1:]) if term[0] in self._terms else ("+", term)
-            parts = _LABEL_SEPARATOR.split(name)
-            labels = frozenset(part.strip("` ").replace("\\:", ":") for part in parts) - {"", "*"}
-            self._terms[sign].append(labels)
-        self.size = sum(map(len, self._terms.values()))
-        self.has_ends = bool(self._terms["/"] or self._terms[">"])
-
-    def verdict(self, labels: Collection[str]) -> _Verdict:
-        def has(sign: str) -> bool:
-            return any(wanted.issubset(labels) for wanted in self._terms[sign])
-
-        if has("-"):
-            return "reject"
-        if has("/"):
-            return "last"
-        if has(">"):
-            return "include"
-        if self._terms["+"] and not has("+"):
-            return "reject"
-        return "pass" if self.has_ends else "include"
 
 
 class _Search:
-    def __init__(self, call: Invocation, config: Mapping[str, Datum]) -> None:
+    """One call. Its records are paths, or only their last nodes."""
+
+    def __init__(self, call: Invocation, config: Mapping[str, Datum], *, with_paths: bool) -> None:
         self._call = call
-        self._config = config
-        if option(config, "sequence", Kind.STRING, "").strip():
-            raise argument_error("`sequence` is not supported: use a quantified pattern")
-        self._sides = _relationship_filter(option(config, "relationshipFilter", Kind.STRING, ""))
-        self._labels = _LabelFilter(option(config, "labelFilter", Kind.STRING, ""))
-        self._filters_start = flag_option(config, "filterStartNode", False)
-        self._first, self._last, self._left = (
-            integer_option(config, name, -1) for name in ("minLevel", "maxLevel", "limit")
-        )
-        self._listed: dict[str, set[EntityId]] = {}
-        self._seen: set[EntityId] = set()
+        self._with_paths = with_paths
+        self._traverser = Traverser(call, config, with_paths=with_paths)
+        self._filters = self._traverser.filters
+        self._left = integer_option(config, "limit", -1)
+        self._needs_row = flag_option(config, "optional", False)
 
     async def pages(self, start: Datum) -> Pages:
-        """Yield the nodes that the search returns, nearest first."""
-        call = self._call
-        for role, names in _NODE_OPTIONS.items():
-            current, *older = [
-                await elements_of(call, "nodes", self._config.get(it)) for it in names
-            ]
-            self._listed[role] = {node.id for node in current or chain(*older)}
-        level = list(dict.fromkeys(it.id for it in await elements_of(call, "nodes", start)))
-        if level and self._left and self._last >= -1:
-            if call.view is not None and call.view.generation.numbers_of(level).all():
-                pages = self._on_cache(call.view, level)
-            else:  # a virtual node has no number
-                pages = self._on_store(level)
-            async with aclosing(pages):
+        await self._filters.find_listed(self._call)
+        starts = [node.id for node in await elements_of(self._call, "nodes", start)]
+        if starts and self._left and self._filters.max_level >= -1:
+            async with aclosing(self._from(starts)) as pages:
                 async for page in pages:
+                    self._needs_row = False
                     yield page
+        if self._needs_row:
+            yield [[None]]
+
+    def _from(self, starts: list[EntityId]) -> Pages:
+        view, has_one_step = self._call.view, len(self._filters.steps) == 1
+        if view is None or self._with_paths or not (self._traverser.is_by_level and has_one_step):
+            return self._on_store(starts)
+        if not view.generation.numbers_of(starts).all():  # a virtual node has no number
+            return self._on_store(starts)
+        return self._on_cache(view, list(dict.fromkeys(starts)))
 
     async def _on_cache(self, view: GraphView, starts: list[EntityId]) -> Pages:
-        numbers_of = view.generation.numbers_of
-        traversals = [await Traversal.of(view, *it, with_edges=False) for it in self._sides.items()]
-        roots, listed = numbers_of(starts), [numbers_of(it) for it in self._listed.values() if it]
+        numbers_of, (sides,) = view.generation.numbers_of, self._filters.steps
+        traversals = [await Traversal.of(view, *it, with_edges=False) for it in sides.items()]
+        roots, listed = numbers_of(starts), [numbers_of(it) for it in self._filters.listed if it]
         search = BreadthFirstSearch(view, traversals, roots, self._call.keep, is_one_tree=True)
         while search.frontier:
             level, search.frontier, returned = search.frontier, [], []
@@ -158,110 +90,59 @@ class _Search:
             self._left -= len(found)
             for begin in range(0, len(found), size := view.batch_rows):
                 yield NodeColumns(found[begin : begin + size], ())
-            if not (self._left and search.frontier) or search.depth == self._last:
+            if not (self._left and search.frontier):
                 return
             await search.grow()
 
     async def _outcomes(self, view: GraphView, part: Reached, listed: list[Array]) -> Array:
-        """Like :meth:`_outcome`, once for all nodes that have the same labels and listings."""
+        """Ask the filters once for all nodes that have the same labels and listings."""
         table, kinds, outcomes = view.vertices, np.zeros(len(part.ids), np.int64), []
-        if self._labels.size:
+        if self._filters.label_terms:
             kinds += table.kind.take(view.rows(table, part.vertices))
         classes = kinds
         for numbers in listed:
             classes = 2 * classes + np.isin(part.vertices, numbers)
         places, firsts = DenseIds().assign(classes)
         for id_, kind in zip(table.ids(part.vertices.take(firsts)), kinds[firsts], strict=True):
-            outcomes.append(self._outcome(id_, table.kinds.names[kind], int(part.depths[0])))
-            await view.spend(3 + self._labels.size // 4)
+            labels = table.kinds.names[kind]
+            outcomes.append(self._filters.outcome(id_, labels, int(part.depths[0])))
+            await view.spend(3 + self._filters.label_terms // 4)
         await view.spend(30 + len(places) // 20)
         return np.array(outcomes).T.take(places, axis=1)
 
-    async def _on_store(self, level: list[EntityId]) -> Pages:
-        self._seen.update(level)
-        depth = 0
-        while level:
-            frontier: list[EntityId] = []
-            for begin in range(0, len(level), _PAGE):
-                yield await self._visit(level[begin : begin + _PAGE], depth, frontier)
+    async def _on_store(self, starts: list[EntityId]) -> Pages:
+        call = self._call
+        async with aclosing(self._traverser.branches(starts)) as pages:
+            async for page in pages:
+                found = page[: self._left] if self._left > 0 else page
+                self._left -= len(found)
+                yield (
+                    [it.path(call) if self._with_paths else call.store.node(it.hop.far)]
+                    for it in found
+                )
                 if not self._left:
                     return
-            level = [] if depth == self._last else await self._next_level(frontier)
-            depth += 1
-
-    async def _visit(self, ids: list[EntityId], depth: int, frontier: list[EntityId]) -> Records:
-        nodes, found = list(map(self._call.store.node, ids)), []
-        await self._call.load(nodes if self._labels.size else ())
-        for node in nodes:
-            labels = node.current_labels() if self._labels.size else ()
-            is_returned, is_expanded = self._outcome(node.id, labels, depth)
-            if is_returned and self._left:
-                found.append([node])
-                self._left -= 1
-            if is_expanded:
-                frontier.append(node.id)
-            await self._call.spend(3 + self._labels.size // 4)
-        return found
-
-    def _outcome(self, node: EntityId, labels: Collection[str], depth: int) -> tuple[bool, bool]:
-        """Return whether a node is returned, and whether it is expanded."""
-        verdict = self._verdict(node, labels, is_filtered=depth > 0 or self._filters_start)
-        if depth < self._first:
-            return False, verdict != "reject"
-        return verdict in ("include", "last"), verdict in ("include", "pass")
-
-    def _verdict(self, node: EntityId, labels: Collection[str], *, is_filtered: bool) -> _Verdict:
-        allowed, denied, ends, terminators = self._listed.values()
-        if not is_filtered:
-            return "pass" if ends or terminators or self._labels.has_ends else "include"
-        verdict = self._labels.verdict(labels)
-        is_end = node in ends or node in terminators
-        if verdict == "reject" or node in denied:
-            return "reject"
-        if allowed and not is_end and node not in allowed:
-            return "reject"
-        is_returned = verdict != "pass" and (is_end or not (ends or terminators))
-        if verdict == "last" or node in terminators:
-            return "last" if is_returned else "stop"
-        return "include" if is_returned else "pass"
-
-    async def _next_level(self, frontier: list[EntityId]) -> list[EntityId]:
-        """Sorts by buckets, because one sort of a large level would stall the event loop."""
-        buckets: dict[bytes, list[EntityId]] = {}
-        for side, types in self._sides.items() if frontier else ():
-            async with aclosing(adjacent(self._call, frontier, side, types)) as pages:
-                async for page in pages:
-                    new = {it.far for it in page} - self._seen
-                    self._call.keep(ELEMENT_BYTES * len(new))
-                    self._seen |= new
-                    for id_ in new:
-                        buckets.setdefault(id_[:1], []).append(id_)
-        level: list[EntityId] = []
-        for _, bucket in sorted(buckets.items()):
-            level += sorted(bucket)
-            await self._call.spend(len(bucket))
-        return level
 
 
-def _subgraph(call: Invocation, start: Datum, config: Datum) -> Pages:
+def _expand_config(call: Invocation, start: Datum, config: Datum) -> Pages:
+    return _Search(call, config or {}, with_paths=True).pages(start)
+
+
+def _expand(call: Invocation, start: Datum, *options: Datum) -> Pages:
+    names = "relationshipFilter", "labelFilter", "minLevel", "maxLevel"
+    return _expand_config(call, start, dict(zip(names, options, strict=True)))
+
+
+def _subgraph(call: Invocation, start: Datum, config: Datum, *, with_paths: bool = False) -> Pages:
     if integer_option(config, "minLevel", -1) > 1:
-        raise argument_error("`minLevel` must be 0 or 1 in a subgraph")
-    return _Search(call, config or {}).pages(start)
-
-
-async def _subgraph_nodes(call: Invocation, start: Datum, config: Datum) -> Pages:
-    needs_row = flag_option(config, "optional", False)
-    async with aclosing(_subgraph(call, start, config)) as pages:
-        async for page in pages:
-            needs_row = needs_row and not page
-            yield page
-    if needs_row:
-        yield [[None]]
+        raise argument_error("`minLevel` must be 0 or 1 in a subgraph or spanning tree")
+    config = {**(config or {}), "uniqueness": "NODE_GLOBAL"}
+    return _Search(call, config, with_paths=with_paths).pages(start)
 
 
 async def _subgraph_all(call: Invocation, start: Datum, config: Datum) -> Records:
     nodes: dict[EntityId, Node] = {}
-    async with aclosing(_subgraph(call, start, config)) as pages:
+    async with aclosing(_subgraph(call, start, {**(config or {}), "optional": False})) as pages:
         async for page in pages:
             if isinstance(page, NodeColumns):
                 assert call.view is not None
@@ -297,26 +178,52 @@ async def _neighbors(
     if distance is None or distance < 1:
         return
     levels = {"minLevel": distance if exact else 1, "maxLevel": distance}
-    search = _Search(call, {"relationshipFilter": types, **levels})
+    config = {"relationshipFilter": types, "uniqueness": "NODE_GLOBAL", **levels}
+    search = _Search(call, config, with_paths=False)
     async with aclosing(search.pages(node)) as pages:
         async for page in pages:
             yield page
 
 
-_SUBGRAPH: Final = {"startNode": Kind.ANY, "config": Kind.MAP}
+_CONFIGURED: Final = {"startNode": Kind.ANY, "config": Kind.MAP}
 
 TABLE: Final = (
     built_in(
+        "apoc.path.expand",
+        {
+            "startNode": Kind.ANY,
+            **dict.fromkeys(("relFilter", "labelFilter"), Kind.STRING),
+            **dict.fromkeys(("minDepth", "maxDepth"), Kind.INTEGER),
+        },
+        {"path": Kind.PATH},
+        _expand,
+        "Lists the paths from the start that repeat no relationship, shortest first.",
+    ),
+    built_in(
+        "apoc.path.expandConfig",
+        _CONFIGURED,
+        {"path": Kind.PATH},
+        _expand_config,
+        "Lists the paths from the start that the options allow.",
+    ),
+    built_in(
+        "apoc.path.spanningTree",
+        _CONFIGURED,
+        {"path": Kind.PATH},
+        partial(_subgraph, with_paths=True),
+        "Lists one path to each node that can be reached from the start.",
+    ),
+    built_in(
         "apoc.path.subgraphNodes",
-        _SUBGRAPH,
+        _CONFIGURED,
         {"node": Kind.NODE},
-        _subgraph_nodes,
+        _subgraph,
         "Lists the nodes that can be reached from the start, nearest first.",
         traverses=True,
     ),
     built_in(
         "apoc.path.subgraphAll",
-        _SUBGRAPH,
+        _CONFIGURED,
         {"nodes": Kind.LIST, "relationships": Kind.LIST},
         _subgraph_all,
         "Returns the nodes that can be reached from the start, and all relationships among them.",

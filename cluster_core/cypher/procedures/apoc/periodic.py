@@ -1,8 +1,9 @@
-"""``apoc.periodic.iterate``: runs an action on the rows of a query, in batches that each commit.
+"""``apoc.periodic``: writes in batches that each commit.
 
-The query reads one snapshot, and the batches are those of ``CALL { … } IN TRANSACTIONS``: a
-conflict is retried, and concurrent batches form a sliding window. A batch that fails is counted in
-the result, and the others continue.
+The batches are those of ``CALL { … } IN TRANSACTIONS``: a conflict is retried, and concurrent
+batches form a sliding window. ``iterate`` runs an action on the rows of a query, which reads one
+snapshot; a batch that fails is counted in the result, and the others continue. ``commit`` repeats
+one statement until it returns 0 or fails.
 """
 
 from __future__ import annotations
@@ -219,7 +220,53 @@ async def _iterate(call: Invocation, query: Datum, action: Datum, config: Datum)
     return [iteration.record(store.steady_s() - begin_s, changes)]
 
 
+async def _commit(call: Invocation, text: Datum, parameters: Datum) -> Records:
+    with inside("statement"):
+        program = await call.prepare(present(text, "statement"))
+        tokens = tokens_of(text, call.limits.cypher_tokens_max)
+    await call.spend(2 * len(tokens))
+    if all(token.key != "LIMIT" for token in tokens):
+        raise argument_error("the statement of apoc.periodic.commit must contain a `limit`")
+    begin_s, total, count, executions = call.store.steady_s(), 0, 0, 0
+
+    async def run(store: Store) -> list[list[Datum]]:
+        given = {"_count": count, "_total": total, **store.adopt(parameters or {})}
+        table = await call.run(program, store, given, stream=False)
+        if len(table.columns) != 1 or any(type(row[0]) is not int for row in table.rows):
+            raise argument_error("the statement must return one column of integers")
+        return [[sum(row[0] for row in table.rows)]]
+
+    while (outcome := await call.store.start_batch(run, count)).rows:
+        total += (count := outcome.rows[0][0])
+        if count <= 0:
+            break
+        executions += 1
+        await call.spend(50)
+    if outcome.error is not None and not outcome.is_recoverable:
+        raise outcome.error
+    errors = {} if outcome.error is None else {outcome.error.detail: 1}
+    seconds = int(call.store.steady_s() - begin_s)
+    return [[total, executions, seconds, executions + 1, len(errors), errors, 0, {}, False]]
+
+
 TABLE: Final = (
+    built_in(
+        "apoc.periodic.commit",
+        {"statement": Kind.STRING, "params": Kind.MAP},
+        {
+            **dict.fromkeys(("updates", "executions", "runtime", "batches"), Kind.INTEGER),
+            "failedBatches": Kind.INTEGER,
+            "batchErrors": Kind.MAP,
+            "failedCommits": Kind.INTEGER,
+            "commitErrors": Kind.MAP,
+            "wasTerminated": Kind.BOOLEAN,
+        },
+        _commit,
+        "Repeats a statement, each time in a new transaction, until it returns 0.",
+        {},
+        writes=True,
+        in_transactions=True,
+    ),
     built_in(
         "apoc.periodic.iterate",
         {"cypherIterate": Kind.STRING, "cypherAction": Kind.STRING, "config": Kind.MAP},

@@ -77,7 +77,7 @@ async def test_a_typo_gets_a_suggestion(statement: str, meant: str) -> None:
         ("BEGIN", "use a driver"),
         ("MATCH (n:$label) RETURN n", ":$($name)"),
         ("CALL { CREATE () } IN TRANSACTIONS REPORT STATUS AS s", "needs ON ERROR CONTINUE"),
-        ("CALL apoc.periodic.commit('a', {})", "IN TRANSACTIONS"),
+        ("CALL apoc.periodic.submit('a', 'b')", "IN TRANSACTIONS"),
         ("RETURN apoc.bitwise.op(1, 2, 3)", "part of APOC"),
         ("CALL db.indexes()", "SHOW INDEXES"),
         ("CALL db.createUniquePropertyConstraint('a', ['A'], ['a'], '')", "CREATE CONSTRAINT"),

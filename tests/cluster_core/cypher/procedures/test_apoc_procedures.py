@@ -118,6 +118,27 @@ async def test_an_action_gets_its_columns_and_parameters(harbour, action, config
     assert await rows_of(harbour, "MATCH (n:Log) RETURN n.v ORDER BY n.v") == [[v] for v in values]
 
 
+@pytest.mark.parametrize(
+    ("ending", "outcome", "left"),
+    [
+        ("RETURN count(*)", [3, 2, 3, 0, {}], 0),
+        ("RETURN count(*) / (2 - $_total)", [2, 2, 3, 1, {"/ by zero": 1}], 0),
+        ("", [0, 0, 1, 1, {"the statement must return one column of integers": 1}], 3),
+    ],
+)
+async def test_commit_repeats_a_statement_until_it_returns_zero(harbour, ending, outcome, left):
+    statement = f"MATCH (s:Ship) WITH s LIMIT $limit DETACH DELETE s {ending}"
+    outputs = "updates, executions, batches, failedBatches, batchErrors"
+    call = f"CALL apoc.periodic.commit($text, {{limit: 2}}) YIELD {outputs} RETURN {outputs}"
+    assert await rows_of(harbour, call, text=statement) == [outcome]
+    assert await rows_of(harbour, "MATCH (s:Ship) RETURN count(s)") == [[left]]
+
+
+async def test_commit_refuses_a_statement_without_a_limit(harbour):
+    with pytest.raises(CypherError, match="must contain a `limit`"):
+        await rows_of(harbour, "CALL apoc.periodic.commit('CREATE () RETURN 1 // limit ')")
+
+
 async def test_a_query_without_rows_makes_one_empty_batch(harbour):
     call = "CALL apoc.periodic.iterate('MATCH (n:Log) RETURN n', 'DELETE n', {})"
     assert await rows_of(harbour, f"{call} YIELD batches, total, failedBatches") == [[1, 0, 0]]
