@@ -16,7 +16,7 @@ from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.temporal.types import DAY_NS, DateTime
 
-__all__ = ["SHOWN", "TABLE", "constraint_type", "name_of"]
+__all__ = ["SHOWN", "TABLE", "constraint_type", "create_statement", "name_of"]
 
 _AWAIT_POLL_S: Final = 0.05
 _STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
@@ -67,12 +67,13 @@ def _literal(setting: object) -> str:
     return f"'{setting}'" if isinstance(setting, str) else dumps(setting)
 
 
-def _create_statement(index: Index) -> str:
+def create_statement(index: Index, *, if_not_exists: bool = False) -> str:
+    """Return the command that declares an index or constraint."""
     kind = kind_named(index.kind)
     variable = "r" if index.for_relationships else "n"
     element = f"{variable}:{'|'.join(map(_quoted, index.labels))}" if index.labels else variable
     pattern = f"()-[{element}]-()" if index.for_relationships else f"({element})"
-    head = f"{_quoted(index.name)} FOR {pattern}"
+    head = f"{_quoted(index.name)}{' IF NOT EXISTS' * if_not_exists} FOR {pattern}"
     names = [f"{variable}.{_quoted(it)}" for it in index.properties]
     properties = f"({', '.join(names)})"
     if index.kind == "lookup":
@@ -120,7 +121,7 @@ _INDEX_COLUMNS: Final[_Columns] = {
     "trackedSince": (Kind.DATETIME, lambda it: _instant(it.usage and it.usage.since_ms)),
     "options": (Kind.MAP, _options),
     "failureMessage": (Kind.STRING, _failure),
-    "createStatement": (Kind.STRING, _create_statement),
+    "createStatement": (Kind.STRING, create_statement),
 }
 _CONSTRAINT_COLUMNS: Final[_Columns] = {
     **_NAMED,
@@ -129,7 +130,7 @@ _CONSTRAINT_COLUMNS: Final[_Columns] = {
     "ownedIndex": (Kind.STRING, lambda it: it.name if it.unique else None),
     "propertyType": (Kind.STRING, lambda it: it.property_type or None),
     "options": (Kind.MAP, _options),
-    "createStatement": (Kind.STRING, _create_statement),
+    "createStatement": (Kind.STRING, create_statement),
 }
 
 

@@ -18,6 +18,7 @@ from cluster_core.cypher.procedures.algo import procedures as algo
 from cluster_core.cypher.procedures.apoc import (
     atomic,
     create,
+    cypher_literals,
     dijkstra,
     dynamic,
     export,
@@ -51,7 +52,7 @@ PROCEDURES: Final[dict[str, Procedure]] = {
 }
 GRAPH_FUNCTIONS: Final[dict[str, Procedure]] = {
     function.name.lower(): function
-    for subject in (apoc_schema, dynamic, gds)
+    for subject in (apoc_schema, cypher_literals, dynamic, gds)
     for function in subject.FUNCTIONS
 }
 """Functions that read the graph or the schema. They have to wait, so they run as procedures."""

@@ -1,15 +1,20 @@
-"""``apoc.export``: writes a result or a graph as CSV or JSON, to a file or into its own result."""
+"""``apoc.export``: writes a result or a graph to a file or into its own result."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing
 from functools import partial
+from pathlib import PurePosixPath
 from typing import Final
 
 from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.apoc.dynamic import results
+from cluster_core.cypher.procedures.apoc.export_cypher import CypherFormat
 from cluster_core.cypher.procedures.apoc.export_formats import CsvFormat, Format, JsonFormat
+from cluster_core.cypher.procedures.apoc.export_graphml import GraphMlFormat
 from cluster_core.cypher.procedures.arguments import (
     elements_of,
     flag_option,
@@ -20,38 +25,58 @@ from cluster_core.cypher.procedures.arguments import (
 from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, built_in
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.cypher.sizes import require_room
+from cluster_core.cypher.sizes import require_room, weight
+from cluster_core.cypher.statements import Table
 from cluster_core.cypher.store import Of, Search
-from cluster_core.cypher.values import Datum, Element, Kind, Path, Relationship
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship
 from cluster_core.files.errors import Unwritable
 from cluster_core.files.locations import name_of
 
 __all__ = ["TABLE"]
 
-_Texts = AsyncGenerator[str, None]
+_Texts = AsyncGenerator[str | None, None]
+"""The text of an export, piece by piece. None separates the sections of a Cypher script."""
+_Kind = type[CsvFormat | JsonFormat | CypherFormat | GraphMlFormat]
+_Elements = AsyncGenerator[Sequence[Element], None]
 _WRITTEN_AT_A_TIME: Final = 256 << 10
 _KEY_BYTES: Final = 100
+_PAGE: Final = 500
+_SECTIONS: Final = {
+    "schema": "schemaStatements",
+    "nodes": "nodeStatements",
+    "relationships": "relationshipStatements",
+    "cleanup": "cleanupStatements",
+}
+"""For ``separateFiles``: the part of a file's name, and the output."""
+
+
+def _elements_in(value: Datum) -> Iterator[Element]:
+    if isinstance(value, Element):
+        yield value
+    elif type(value) is Path:
+        yield from (*value.nodes, *value.relationships)
+    elif type(value) in (list, dict):
+        for item in value.values() if type(value) is dict else value:
+            yield from _elements_in(item)
 
 
 def _ends_in(value: Datum) -> Iterator[Element]:
     """Yield the ends of the relationships in ``value``."""
-    if type(value) is Relationship:
-        yield from (value.source, value.target)
-    elif type(value) is Path:
-        yield from _ends_in(value.relationships)
-    elif type(value) in (list, dict):
-        for item in value.values() if type(value) is dict else value:
-            yield from _ends_in(item)
+    for element in _elements_in(value):
+        if isinstance(element, Relationship):
+            yield from (element.source, element.target)
 
 
 class _Export:
     """One call. Its sources yield the text row by row."""
 
-    def __init__(self, call: Invocation, kind: type[CsvFormat | JsonFormat], config: Datum) -> None:
+    def __init__(self, call: Invocation, kind: _Kind, config: Datum) -> None:
         self._call = call
         self._config = config
         self._format: Format = kind(call.functions, config)
+        self._outputs = _outputs(kind)
         self._batch_size = integer_option(config, "batchSize", 20_000)
+        self._is_split = kind is CypherFormat and flag_option(config, "separateFiles", False)
         self._begin_s = call.store.steady_s()
         self._source = ""
         self._rows = self._batches = 0
@@ -60,142 +85,226 @@ class _Export:
             if (config or {}).get(name) not in (None, False, "NONE"):
                 raise argument_error(f"the option `{name}` is not supported: use `kotoba export`")
 
-    async def query(self, text: Datum) -> _Texts:
-        call, parameters = self._call, option(self._config, "params", Kind.MAP, {})
-        async with aclosing(results(call, present(text, "query"), parameters)) as parts:
+    def query(self, text: Datum) -> _Texts:
+        parameters = option(self._config, "params", Kind.MAP, {})
+        parts = results(self._call, present(text, "query"), parameters)
+        if not self._format.is_for_graphs:
+            return self._table(parts)
+        return self._listed("statement", partial(self._elements_of, parts))
+
+    async def _table(self, parts: AsyncGenerator[Table, None]) -> _Texts:
+        async with aclosing(parts):
             async for part in parts:
                 if not self._source:
                     self._source = f"statement: cols({len(part.columns)})"
                     yield self._format.begin_rows(part.columns)
-                await call.load(_ends_in(part.rows))
+                await self._call.load(_ends_in(part.rows))
                 for row in part.rows:
                     yield await self._counted(self._format.row(row))
         yield self._format.end()
+
+    async def _elements_of(self, parts: AsyncGenerator[Table, None]) -> list[Element]:
+        call, found = self._call, dict[Element, None]()
+        with_ends = flag_option(self._config, "nodesOfRelationships", False)
+        async with aclosing(parts):
+            async for part in parts:
+                elements = [*_elements_in(part.rows), *_ends_in(part.rows if with_ends else ())]
+                await call.load(it for it in elements if it not in found)
+                for element in elements:
+                    if element not in found:
+                        found[element] = None
+                        call.keep(2 * ELEMENT_BYTES + weight(element.current_properties()))
+                    await call.spend(3)
+        return list(found)
 
     def all(self) -> _Texts:
         return self._graph("database", lambda of: sampled(self._call, Search(of)))
 
     def data(self, nodes: Datum, relationships: Datum, noun: str = "data") -> _Texts:
-        async def pages(of: Of) -> AsyncGenerator[Sequence[Element], None]:
-            yield await elements_of(self._call, of, nodes if of == "nodes" else relationships)
+        async def find() -> list[Element]:
+            found = await elements_of(self._call, "nodes", nodes)
+            found += await elements_of(self._call, "edges", relationships)
+            return list(dict.fromkeys(found)) if self._format.is_for_graphs else found
 
-        return self._graph(noun, pages)
+        return self._listed(noun, find)
 
     def graph(self, graph: Datum) -> _Texts:
         return self.data(present(graph, "graph").get("nodes"), graph.get("relationships"), "graph")
 
-    async def _graph(
-        self, noun: str, pages_of: Callable[[Of], AsyncGenerator[Sequence[Element], None]]
-    ) -> _Texts:
-        """A first pass finds the keys, which the header of CSV needs, and the counts."""
-        call, kinds = self._call, tuple[Of, Of](("nodes", "edges"))
-        keys, counts = {of: set[str]() for of in kinds}, dict.fromkeys(kinds, 0)
+    async def schema(self) -> _Texts:
+        assert isinstance(self._format, CypherFormat)
+        store = self._call.store
+        nodes, edges = await store.count(Search("nodes")), await store.count(Search("edges"))
+        self._source = f"database: nodes({nodes}), rels({edges})"
+        self._format.use_schema(await store.indexes(), is_whole=True)
+        yield self._format.begin_graph([], [])
+
+    def _listed(self, noun: str, find: Callable[[], Awaitable[list[Element]]]) -> _Texts:
+        found: list[Element] | None = None
+
+        async def pages(of: Of) -> _Elements:
+            nonlocal found
+            found = await find() if found is None else found
+            for begin in range(0, len(found), _PAGE):
+                page = found[begin : begin + _PAGE]
+                yield [it for it in page if isinstance(it, Node) == (of == "nodes")]
+
+        return self._graph(noun, pages)
+
+    async def _graph(self, noun: str, pages_of: Callable[[Of], _Elements]) -> _Texts:
+        """A first pass finds the keys, which a header needs, and the counts."""
+        call, writer, kinds = self._call, self._format, tuple[Of, Of](("nodes", "edges"))
+        if isinstance(writer, CypherFormat):
+            writer.use_schema(await call.store.indexes(), is_whole=noun == "database")
+        keys, counts = {of: set[Datum]() for of in kinds}, dict.fromkeys(kinds, 0)
         for of in kinds:
             async with aclosing(pages_of(of)) as pages:
                 async for page in pages:
                     known, counts[of] = len(keys[of]), counts[of] + len(page)
-                    keys[of].update(*(element.current_properties() for element in page))
+                    keys[of].update(*map(writer.keys_of, page))
                     call.keep(_KEY_BYTES * (len(keys[of]) - known))
+                    await call.spend(5 * len(page))
         self._source = f"{noun}: nodes({counts['nodes']}), rels({counts['edges']})"
-        yield self._format.begin_graph(*map(sorted, keys.values()))
+        yield writer.begin_graph(*map(sorted, keys.values()))
         for of in kinds:
+            yield None
             async with aclosing(pages_of(of)) as pages:
                 async for page in pages:
                     await call.load(_ends_in(list(page)))
                     for element in page:
-                        yield await self._counted(self._format.element(element))
-            yield self._format.middle() if of == "nodes" else self._format.end()
+                        yield await self._counted(writer.element(element))
+            yield writer.middle() if of == "nodes" else writer.end()
+        yield None
+        for statement in writer.clean_up() if isinstance(writer, CypherFormat) else ():
+            await call.spend(20)
+            yield statement
 
     async def _counted(self, text: str) -> str:
         self._rows += 1
         await self._call.spend(20 + len(text) // 8)
         return text
 
-    async def to_result(self, texts: _Texts) -> Pages:
-        """Yield a record for each batch of rows."""
-        parts: list[str] = []
-        size = 0
+    async def to_result(self, texts: _Texts, *, in_batches: bool) -> Pages:
+        """Yield a record for each batch of rows, or one for all."""
+        names = list(_SECTIONS.values()) if self._is_split else []
+        names = names or ["data" if "data" in self._outputs else "cypherStatements"]
+        parts: dict[str, list[str]] = {name: [] for name in names}
+        size, counts = 0, self._format.counts.copy()
         async for text in texts:
-            if 0 < self._batch_size * (self._batches + 1) < self._rows:
-                yield [self._record(None, "".join(parts), is_done=False)]
+            if text is None:
+                names = names[1:] or names
+                continue
+            end = self._batch_size * (self._batches + 1) if in_batches else 0
+            if 0 < end < self._rows:
+                yield [self._record(counts, parts, is_done=False)]
                 self._call.keep(-size)
-                parts, size = [], 0
-            parts.append(text)
+                parts, size = {name: [] for name in parts}, 0
+            if not self._rows % (self._batch_size or 1):
+                counts = self._format.counts.copy()
+            parts[names[0]].append(text)
             require_room(size := size + len(text))
             self._call.keep(len(text))
-        yield [self._record(None, "".join(parts), is_done=True)]
+        yield [self._record(self._format.counts, parts, is_done=True)]
 
     async def to_file(self, texts: _Texts, file: str) -> Pages:
-        call = self._call
+        call, suffix = self._call, PurePosixPath(file).suffix
         call.store.authorize(Requirements(("write",)))
-        try:
-            async with aclosing(_joined(texts)) as chunks:
-                await call.store.write_file(file, chunks)
-        except Unwritable as error:
-            message = f"cannot write {name_of(file)}: {error}"
-            raise CypherError("ExternalResourceFailed", "UnwritableFile", message) from None
-        yield [self._record(file, None, is_done=True)]
+        split = [f"{file.removesuffix(suffix)}.{section}{suffix}" for section in _SECTIONS]
+        for name in split if self._is_split else [file]:
+            try:
+                async with aclosing(_joined(texts, is_section=self._is_split)) as chunks:
+                    await call.store.write_file(name, chunks)
+            except Unwritable as error:
+                message = f"cannot write {name_of(name)}: {error}"
+                raise CypherError("ExternalResourceFailed", "UnwritableFile", message) from None
+        yield [self._record(self._format.counts, {"file": [file]}, is_done=True)]
 
-    def _record(self, file: str | None, data: str | None, *, is_done: bool) -> list[Datum]:
+    def _record(
+        self, counts: Counter[str], texts: dict[str, list[str]], *, is_done: bool
+    ) -> list[Datum]:
         self._batches += 1
-        counts = (self._format.counts[name] for name in ("nodes", "relationships", "properties"))
-        elapsed_ms = int(1000 * (self._call.store.steady_s() - self._begin_s))
-        rows = self._rows if is_done else self._batch_size * self._batches
-        progress = elapsed_ms, rows, self._batch_size, self._batches, is_done
-        return [file, self._source, self._format.name, *counts, *progress, data]
+        values = {
+            **{name: "".join(parts) for name, parts in texts.items()},
+            **{name: counts[name] for name in ("nodes", "relationships", "properties")},
+            "source": self._source,
+            "format": self._format.name,
+            "done": is_done,
+            "batchSize": self._batch_size,
+            "batches": self._batches,
+            "time": int(1000 * (self._call.store.steady_s() - self._begin_s)),
+            "rows": self._rows if is_done else self._batch_size * self._batches,
+        }
+        return list(map(values.get, self._outputs))
 
 
-async def _joined(texts: _Texts) -> _Texts:
+async def _joined(texts: _Texts, *, is_section: bool) -> AsyncGenerator[str, None]:
+    """Yield the rest of the text, or its next section, in long chunks."""
     parts: list[str] = []
     size = 0
     async for text in texts:
-        parts.append(text)
-        if (size := size + len(text)) >= _WRITTEN_AT_A_TIME:
+        if text is None and is_section:
+            break
+        parts.append(text or "")
+        if (size := size + len(parts[-1])) >= _WRITTEN_AT_A_TIME:
             yield "".join(parts)
             parts, size = [], 0
     yield "".join(parts)
 
 
 async def _export(
-    kind: type[CsvFormat | JsonFormat],
-    source: Callable[..., _Texts],
-    call: Invocation,
-    *arguments: Datum,
+    kind: _Kind, source: Callable[..., _Texts], call: Invocation, *arguments: Datum
 ) -> Pages:
     *inputs, file, config = arguments
-    if not (file or flag_option(config, "stream", flag_option(config, "streamStatements", False))):
+    streams = flag_option(config, "stream", flag_option(config, "streamStatements", False))
+    if not (file or streams or kind is CypherFormat):
         raise argument_error("give a file, or the option {stream: true}")
+    if source is _Export.schema:
+        config = {**(config or {}), "separateFiles": False}
     export = _Export(call, kind, config)
     async with aclosing(source(export, *inputs)) as texts:
-        pages = export.to_file(texts, file) if file else export.to_result(texts)
+        pages = export.to_file(texts, file) if file else export.to_result(texts, in_batches=streams)
         async with aclosing(pages):
             async for page in pages:
                 yield page
 
 
-_PROGRESS: Final = {
-    **dict.fromkeys(("file", "source", "format"), Kind.STRING),
-    **dict.fromkeys(("nodes", "relationships", "properties", "time", "rows"), Kind.INTEGER),
-    **dict.fromkeys(("batchSize", "batches"), Kind.INTEGER),
-    "done": Kind.BOOLEAN,
-    "data": Kind.ANY,
+def _outputs(kind: _Kind) -> dict[str, Kind]:
+    progress = {
+        **dict.fromkeys(("file", "source", "format"), Kind.STRING),
+        **dict.fromkeys(("nodes", "relationships", "properties", "time", "rows"), Kind.INTEGER),
+        **dict.fromkeys(("batchSize", "batches"), Kind.INTEGER),
+    }
+    if kind is not CypherFormat:
+        return {**progress, "done": Kind.BOOLEAN, "data": Kind.ANY}
+    texts = (f"{it}Statements" for it in ("cypher", "node", "relationship", "schema", "cleanup"))
+    first = {"file": Kind.STRING, "batches": Kind.INTEGER}
+    return {**first, **progress, **dict.fromkeys(texts, Kind.ANY)}
+
+
+_FORMATS: Final[dict[_Kind, str]] = {
+    CsvFormat: "CSV",
+    JsonFormat: "JSON",
+    CypherFormat: "Cypher",
+    GraphMlFormat: "GraphML",
 }
 _SOURCES: Final[tuple[tuple[Callable[..., _Texts], dict[str, Kind], str], ...]] = (
     (_Export.query, {"query": Kind.STRING}, "the result of a statement that only reads"),
     (_Export.all, {}, "the whole graph"),
     (_Export.data, {"nodes": Kind.LIST, "rels": Kind.LIST}, "nodes and relationships"),
     (_Export.graph, {"graph": Kind.MAP}, "the `nodes` and `relationships` of a map"),
+    (_Export.schema, {}, "the indexes and constraints"),
 )
 
 TABLE: Final = tuple(
     built_in(
         f"apoc.export.{kind.name}.{source.__name__}",
         {**takes, "file": Kind.STRING, "config": Kind.MAP},
-        _PROGRESS,
+        _outputs(kind),
         partial(_export, kind, source),
-        f"Exports {what} as {kind.name.upper()}.",
-        {},
+        f"Exports {what} as {title}.",
+        *(("", {}) if kind is CypherFormat else ({},)),
     )
-    for kind in (CsvFormat, JsonFormat)
+    for kind, title in _FORMATS.items()
     for source, takes, what in _SOURCES
+    if source is not _Export.schema or kind is CypherFormat
 )

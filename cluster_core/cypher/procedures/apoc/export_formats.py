@@ -35,17 +35,23 @@ class Format(ABC):
     """The state of one export. A graph is its nodes, :meth:`middle`, and its relationships."""
 
     name: str
+    is_for_graphs = False
+    """It has no rows: of a result, it writes the nodes and relationships."""
 
     def __init__(self, functions: FunctionContext) -> None:
         self._functions = functions
         self.counts: Counter[str] = Counter()
         """The ``nodes``, ``relationships`` and ``properties`` written."""
 
-    @abstractmethod
-    def begin_rows(self, columns: Sequence[str]) -> str: ...
+    def begin_rows(self, columns: Sequence[str]) -> str:
+        raise NotImplementedError
 
-    @abstractmethod
-    def row(self, values: Sequence[Datum]) -> str: ...
+    def row(self, values: Sequence[Datum]) -> str:
+        raise NotImplementedError
+
+    def keys_of(self, element: Element) -> Iterable[Datum]:
+        """Return what :meth:`begin_graph` must know of an element. It gets them all, sorted."""
+        return element.current_properties()
 
     @abstractmethod
     def begin_graph(self, node_keys: list[str], relationship_keys: list[str]) -> str: ...

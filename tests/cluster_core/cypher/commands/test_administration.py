@@ -228,6 +228,7 @@ async def test_dynamic_cypher_and_exports_have_the_privileges_of_their_caller(no
     for grants, statement in (
         ([read], "CALL apoc.cypher.run('SHOW USERS', {})"),
         ([read], "CALL apoc.export.csv.all('a.csv', {})"),
+        ([read], "CALL apoc.export.cypher.schema('a.cypher')"),
         ([index], "CALL apoc.schema.assert({}, {A: ['a']})"),
         (
             [read, "WRITE ON GRAPH neo4j"],
