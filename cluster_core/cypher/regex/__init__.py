@@ -1,1 +1,1 @@
-"""Java's regular expressions: their translation to those of RE2, matching and search."""
+"""Java's regular expressions: their translation for two engines, matching and search."""

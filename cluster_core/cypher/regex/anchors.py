@@ -1,4 +1,4 @@
-r"""Java's ``^``, ``$`` and ``\b``, expressed with those of RE2.
+r"""Java's ``^``, ``$`` and ``\b``, expressed with those of RE2, or as look-around.
 
 RE2 knows only ``\n`` as a line terminator and only ASCII words. For a pattern that needs more, each
 character of the text is put between two padding bytes, which the translated pattern skips. RE2's
@@ -17,11 +17,14 @@ from unicodedata import category
 
 from cluster_core.cypher.regex.charsets import predefined
 
-__all__ = ["LINE_TERMINATORS", "Anchors"]
+__all__ = ["LINE_TERMINATORS", "Anchors", "as_look_around"]
 
 LINE_TERMINATORS: Final = "\n\r\x85\u2028\u2029"
 _TERMINATOR: Final = f"\r\n|[{LINE_TERMINATORS}]"
 _BMP_LAST: Final = "\uffff"
+_BASE: Final = r"[\p{L}\p{Nd}](?<![\U00010000-\U0010ffff])"
+_WORD_BEFORE: Final = rf"[\p{{L}}\p{{Nd}}_]|{_BASE}[\p{{Mn}}]+"
+_WORD_AFTER: Final = rf"[\p{{L}}\p{{Nd}}_]|\p{{Mn}}(?<={_BASE}[\p{{Mn}}]+)"
 
 
 @dataclass(slots=True)
@@ -64,6 +67,22 @@ class Anchors:
             else:
                 has_base = is_word and char <= _BMP_LAST
             yield "w" if is_word or char == "_" else " "
+
+
+def as_look_around(anchor: str, flags: set[str]) -> str:
+    """Return an anchor in the syntax of the ``regex`` library, which needs no padding."""
+    if anchor in (r"\b", r"\B"):
+        same, other = ("=", "!") if anchor == r"\B" else ("!", "=")
+        by_sides = f"(?(?<={_WORD_BEFORE})(?{same}{_WORD_AFTER})|(?{other}{_WORD_AFTER}))"
+        return anchor if "U" in flags else by_sides
+    if anchor == r"\A" or (anchor == "^" and "m" not in flags):
+        return r"\A"
+    ends, outside = (r"\n", "") if "d" in flags else (_TERMINATOR, r"(?!(?<=\r)\n)")
+    if anchor == "^":
+        return rf"(?<=\A|{ends}){outside}(?!\Z)"
+    if anchor == r"\z":
+        return r"\Z"
+    return outside + (rf"(?={ends}|\Z)" if "m" in flags else rf"(?=(?:{ends})?\Z)")
 
 
 def _terminators(text: str, flags: str | None) -> Iterator[tuple[int, int]]:

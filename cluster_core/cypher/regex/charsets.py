@@ -15,6 +15,7 @@ __all__ = [
     "complement",
     "folded_character",
     "folded_range",
+    "includes",
     "intersection",
     "named",
     "of",
@@ -47,6 +48,11 @@ def complement(chars: CharSet) -> CharSet:
 
 def intersection(one: CharSet, other: CharSet) -> CharSet:
     return complement(union((complement(one), complement(other))))
+
+
+def includes(whole: CharSet, part: CharSet) -> bool:
+    places = ((bisect_right(whole, (low, _LAST)), high) for low, high in part)
+    return all(place and high <= whole[place - 1][1] for place, high in places)
 
 
 def of(ranges: str) -> CharSet:
@@ -86,6 +92,7 @@ _OTHER_WORD_CHARACTERS: Final = (
 """The joiners, and the alphabetic characters that are neither letters, marks nor numbers."""
 _CATEGORY: Final = re.compile("L[ultmo]?|M[nec]?|N[dlo]?|Z[slp]?|C[cf]|P[dsecoif]?|S[mcko]?")
 _ALIASES: Final = {"Letter": "L", "Digit": "Nd", "Punctuation": "P", "Control": "Cc"}
+_BINARY_PROPERTIES: Final = ("IsAlphabetic", "IsIdeographic", "IsWhite_Space", "IsWhiteSpace")
 
 
 def predefined(letter: str, *, unicode: bool) -> CharSet:
@@ -110,6 +117,14 @@ def named(name: str, *, ignore_case: bool, unicode: bool) -> CharSet:
     if _CATEGORY.fullmatch(category):
         cased = ignore_case and category in ("Lu", "Ll", "Lt")
         return _unicode("Lu", "Ll", "Lt") if cased else _unicode(category)
+    if block := re.fullmatch("(?:In|blk=|block=)([A-Za-z0-9 _-]{3,60})", name):
+        return (
+            ()
+            if re.search("(?i)private|surrogate|no.?block", name)
+            else _property(f"Block={block[1]}")
+        )
+    if name in _BINARY_PROPERTIES:
+        return _property(name[2:])
     script = re.fullmatch("(?:Is|sc=|script=)([A-Za-z_]{3,30})", name)
     return _unicode(script[1].title()) if script and script[1].title() != "Any" else ()
 
@@ -127,6 +142,18 @@ def _unicode(*names: str) -> CharSet:
         return ()
     found = (match.group().decode() for match in runs.finditer(_assigned_planes()))
     return tuple((ord(run[0]), ord(run[-1])) for run in found)
+
+
+@lru_cache(maxsize=256)
+def _property(name: str) -> CharSet:
+    """Read a block or a binary property, which RE2 lacks; empty if it is unknown."""
+    import regex
+
+    try:
+        runs = regex.findall(rf"\p{{{name}}}+", _assigned_planes().decode(), concurrent=False)
+    except regex.error:
+        return ()
+    return tuple((ord(run[0]), ord(run[-1])) for run in runs)
 
 
 @cache

@@ -1,17 +1,19 @@
 """Regular expression matching (``=~``) in bounded time, so that it cannot stall a server.
 
 Patterns are Java's, translated for RE2 (``regex/``). RE2 never backtracks: a match takes at most
-the length of the text times the size of the pattern, and that product is bounded. Constructs that
-need backtracking, such as look-around and back references, are refused.
+the length of the text times the size of the pattern, and that product is bounded. Only a pattern
+that RE2 cannot run, such as one with look-around or backreferences, goes to ``backtracking.py``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final
 
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.regex.backtracking import Backtracker
 from cluster_core.cypher.regex.translation import Translation, refusal, translate
 from cluster_core.errors import TooLarge
 
@@ -41,6 +43,8 @@ def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
     """Return True if all of ``text`` matches. ``charge`` first gets the cost in microseconds."""
     if isinstance(found := _translated(pattern), str):
         raise CypherError("SemanticError", "InvalidArgumentValue", found)
+    if isinstance(found, Backtracker):
+        return found.matches(text, charge)
     translation, program = found
     if translation.anchors.need_padding:
         charge(_PADDING_WORK * len(text))
@@ -58,10 +62,10 @@ def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
 
 def anchored(pattern: str) -> tuple[str, int] | None:
     """Return an RE2 pattern that a search finds exactly in the texts that :func:`matches` accepts,
-    and its instructions. Return None if the pattern is refused, or needs padded texts."""
+    and its instructions. Return None if RE2 cannot run the pattern, or needs padded texts."""
     if len(pattern) > PATTERN_LENGTH_MAX:
         return None
-    if isinstance(found := _translated(pattern), str) or found[0].anchors.need_padding:
+    if not isinstance(found := _translated(pattern), tuple) or found[0].anchors.need_padding:
         return None
     return rf"\A(?:{found[0].pattern})\z", found[1].programsize
 
@@ -70,18 +74,22 @@ def compiling_work(pattern: str) -> int:
     """Return the worst-case microseconds to compile the pattern when it is not cached."""
     if isinstance(found := _translated(pattern), str):
         return REFUSAL_WORK
+    if isinstance(found, Backtracker):
+        return found.work
     translation, program = found
     return int(program.programsize) + translation.work + 30 * len(pattern)
 
 
 @lru_cache(maxsize=_CACHED_MAX)
-def _translated(pattern: str) -> tuple[Translation, Any] | str:
+def _translated(pattern: str) -> tuple[Translation, Any] | Backtracker | str:
     """Compile a pattern, or return why it is refused: that is cached too, since many rows may
     meet it before the error is raised."""
     require_short(pattern)
-    try:
+    with suppress(CypherError):
         translation = translate(pattern)
         return translation, compiled(translation.pattern)
+    try:
+        return Backtracker(pattern)
     except CypherError as error:
         return error.detail
 

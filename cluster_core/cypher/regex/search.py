@@ -9,8 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.regex.backtracking import Backtracker
 from cluster_core.cypher.regex.matching import STEPS_MAX, compiled, require_short
 from cluster_core.cypher.regex.translation import translate
 from cluster_core.errors import TooLarge
@@ -33,11 +35,10 @@ class Found(NamedTuple):
     groups: list[str | None]
 
 
-class Searcher:
-    """A compiled pattern. Raises CypherError or TooLarge if the pattern is refused."""
+class _LinearSearcher:
+    """A pattern that is compiled for RE2. Raises CypherError if that cannot run it."""
 
     def __init__(self, pattern: str) -> None:
-        require_short(pattern)
         self._translation = translation = translate(pattern, searching=True)
         self._is_padded = translation.anchors.need_padding
         skipped = _SKIPPED if self._is_padded else ""
@@ -83,6 +84,21 @@ class Searcher:
             reach = len(raw) - offset if self._translation.looks_far else min(size, len(raw))
 
 
+class _BacktrackingSearcher(Backtracker):
+    def find_all(self, text: str, charge: Callable[[int], None]) -> Iterator[Found]:
+        for match in self.search_all(text, charge):
+            charge(self.groups)
+            yield Found(match.start(), match.end(), [match[0], *match.groups()])
+
+
+Searcher: TypeAlias = _LinearSearcher | _BacktrackingSearcher
+
+
 @lru_cache(maxsize=_CACHED_MAX)
 def searcher_of(pattern: str) -> Searcher:
-    return Searcher(pattern)
+    """Raises CypherError or TooLarge if the pattern is refused."""
+    require_short(pattern)
+    try:
+        return _LinearSearcher(pattern)
+    except CypherError:
+        return _BacktrackingSearcher(pattern)

@@ -4,6 +4,8 @@ Nothing is passed through: every character class becomes explicit ranges and eve
 here, because the two dialects read much of the same syntax differently. A construct without an
 exact equivalent is refused. A translation for matching a whole string has no groups and no
 reluctant quantifiers, so searching needs one of its own.
+
+For ``backtracking.py``, the same parser also accepts what RE2 lacks.
 """
 
 from __future__ import annotations
@@ -13,11 +15,12 @@ from typing import Final, NamedTuple
 
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.regex import charsets
-from cluster_core.cypher.regex.anchors import LINE_TERMINATORS, Anchors
+from cluster_core.cypher.regex.anchors import LINE_TERMINATORS, Anchors, as_look_around
 from cluster_core.cypher.regex.charsets import CharSet
 
-__all__ = ["Translation", "refusal", "translate"]
+__all__ = ["LOOK_AROUND", "Translation", "parse_for_backtracking", "refusal", "translate"]
 
+LOOK_AROUND: Final = ("(?=", "(?!", "(?<=", "(?<!")
 _DEPTH_MAX: Final = 50
 """Maximum nesting depth of groups and classes, since the parser is recursive."""
 _RANGES_MAX: Final = 20_000
@@ -48,14 +51,18 @@ class Translation(NamedTuple):
 
 def translate(pattern: str, *, searching: bool = False) -> Translation:
     """Raises CypherError for a pattern that is invalid or has no equivalent."""
-    parser = _Parser(_QUOTED.sub(_unquoted, pattern), searching)
-    parts = parser.alternatives()
-    if parser.rest():
-        raise refusal("a `)` closes no group")
+    parser = _Parser(pattern, searching=searching, backtracking=False)
+    parts = parser.parse()
     padding = r"\C" if parser.anchors.need_padding else ""
     written = (it if isinstance(it, str) else f"(?:{padding}{_class(it)}{padding})" for it in parts)
-    work = 3 * parser.ranges + 10 * len(pattern)
-    return Translation("".join(written), parser.anchors, work, parser.names, _looks_far(parts))
+    text = "".join(written)
+    return Translation(text, parser.anchors, parser.work, parser.names, _looks_far(parts))
+
+
+def parse_for_backtracking(pattern: str) -> tuple[_Parts, dict[str, int], int]:
+    """Return the parts, the numbers of the named groups, and the work. Raises CypherError."""
+    parser = _Parser(pattern, searching=True, backtracking=True)
+    return parser.parse(), parser.names, parser.work
 
 
 def _looks_far(parts: _Parts) -> bool:
@@ -79,22 +86,37 @@ def _class(chars: CharSet) -> str:
 
 
 _Parts = list[str | CharSet]
-"""Syntax of RE2, and the sets that each match one character."""
+"""Syntax of the engine, and the sets that each match one character."""
 
 
 class _Parser:
-    def __init__(self, text: str, searching: bool) -> None:
+    def __init__(self, text: str, *, searching: bool, backtracking: bool) -> None:
         self.anchors = Anchors()
         self.ranges = 0
-        self._text = text
+        self._text = _QUOTED.sub(_unquoted, text)
         self._at = 0
         self._depth = 0
         self._flags: set[str] = set()
         self._is_searching = searching
+        self._is_backtracking = backtracking
+        self._is_behind = False
+        """True inside a look-behind."""
         self._groups = 0
+        self._closed: set[int] = set()
+        """The numbers of the groups that have ended."""
         self.names: dict[str, int] = {}
         self._line_breaks = 0
         r"""The number of ``\R`` so far."""
+
+    def parse(self) -> _Parts:
+        parts = self.alternatives()
+        if self.rest():
+            raise refusal("a `)` closes no group")
+        return parts
+
+    @property
+    def work(self) -> int:
+        return 3 * self.ranges + 10 * len(self._text)
 
     # Reading
 
@@ -125,6 +147,14 @@ class _Parser:
             raise refusal("its character classes are too large")
         return chars
 
+    def _require_backtracking(self, subject: str, *, forward: bool = True) -> None:
+        """``forward``: its result depends on the direction. Java reads a look-behind forward, and
+        the library backward."""
+        if not self._is_backtracking:
+            raise refusal(f"{subject} needs backtracking")
+        if forward and self._is_behind:
+            raise refusal(f"{subject} cannot be inside of a look-behind")
+
     # Groups and repetition
 
     def alternatives(self) -> _Parts:
@@ -143,37 +173,47 @@ class _Parser:
             if self._sees("("):  # it may change the flags
                 parts += self._literals(run)
                 run = []
-            line_breaks = self._line_breaks
+            line_breaks, is_line_break = self._line_breaks, self._sees(r"\R")
             atom = self._atom()
             if atom is None:
                 continue
             quantifier = self._quantifier(atom)
-            if quantifier and self._line_breaks > line_breaks:
-                raise refusal(r"\R cannot be repeated; write (?:\r?\n)")
+            if quantifier and self._line_breaks > line_breaks and not is_line_break:
+                raise refusal(r"\R cannot be in a repeated group; write (?:\r?\n)")
             if isinstance(atom, int) and not quantifier:
                 run.append(atom)
                 continue
             atom = self._literals([atom]) if isinstance(atom, int) else atom
-            parts += self._literals(run) + (["(?:", *atom, ")", quantifier] if quantifier else atom)
+            parts += self._literals(run) + self._repeated(atom, quantifier, is_line_break)
             run = []
+
+    def _repeated(self, atom: _Parts, quantifier: str, is_line_break: bool) -> _Parts:
+        r"""Java never backtracks into an iteration of ``\R``, or of a possessive quantifier."""
+        if not quantifier:
+            return atom
+        is_possessive = quantifier[1:].endswith("+")
+        if not (is_possessive or is_line_break):
+            return ["(?:", *atom, ")", quantifier]
+        self._require_backtracking(r"a possessive quantifier or a repeated \R")
+        return ["(?:" if len(atom) == 1 else "(?>", *atom, ")", quantifier]
 
     def _quantifier(self, atom: int | _Parts) -> str:
         self._skip_comments()
         if (quantifier := self._take(_QUANTIFIER)) is None:
             return ""
         self._skip_comments()
-        if self._sees("+"):
-            raise refusal("possessive quantifiers such as `a++` are not supported")
-        is_reluctant = self._take(r"\?") and self._is_searching  # the same whole strings match
+        mode = suffix[0] if (suffix := self._take("[+?]")) else ""
+        if mode == "?" and not self._is_searching:
+            mode = ""  # the same whole strings match
         # Java stops repeating after an empty iteration, even below the minimum.
         if (
             int(quantifier[1] or 0) > 1
+            and not self._is_backtracking
             and isinstance(atom, list)
             and any(isinstance(it, str) and it in _ASSERTIONS for it in atom)
         ):
             raise refusal("an anchor cannot be inside of a counted repetition")
-        text = re.sub("[0-9]+", lambda number: str(int(number[0])), quantifier[0])
-        return f"{text}?" if is_reluctant else text
+        return re.sub("[0-9]+", lambda number: str(int(number[0])), quantifier[0]) + mode
 
     def _atom(self) -> int | _Parts | None:
         """Return a literal code point, the parts of another atom, or None for inline flags."""
@@ -190,36 +230,58 @@ class _Parser:
             self._line_breaks += 1
             vertical = charsets.predefined("v", unicode=False)
             return ["(?:", charsets.of("\r"), charsets.of("\n"), "|", vertical, ")"]
+        if reference := self._take(r"\\(?:([1-9])|k<([a-zA-Z0-9]+)>)"):
+            return [self._backreference(*reference.groups())]
         if self._sees("*", "+", "?", "{"):
             raise refusal(f"`{self.rest()[0]}` repeats nothing, or is malformed")
         item = self._character_or_class()
         return item if isinstance(item, int) else [item]
 
+    def _backreference(self, digit: str | None, name: str | None) -> str:
+        """A number takes further digits while there is such a group before it."""
+        self._require_backtracking("a backreference")
+        number = int(digit or self.names.get(name or "", 0))
+        while digit and (digit := self.rest()[:1]) in set("0123456789"):
+            if 10 * number + int(digit) > self._groups:
+                break
+            number, self._at = 10 * number + int(digit), self._at + 1
+        if number not in self._closed:
+            raise refusal("a backreference must come after the end of its group")
+        flags = "" if "i" not in self._flags else "iu" if "u" in self._flags else "ia"
+        return rf"(?{flags}:\g<{number}>)"
+
     def _group(self) -> _Parts | None:
-        outer, captures = self._flags, self._is_searching
-        if self._sees("?=", "?!", "?<=", "?<!", "?>"):
-            raise refusal("look-around and atomic groups are not supported")
-        if name := self._take(r"\?<([a-zA-Z][a-zA-Z0-9]*)>"):
+        outer, was_behind = self._flags, self._is_behind
+        opening = "(" if self._is_searching else "(?:"
+        if kind := self._take(r"\?(?:<?[=!]|>)"):
+            opening = f"({kind[0]}"
+            self._require_backtracking(f"`{opening}`", forward=opening == "(?>")
+            self._is_behind = "<" in opening
+        elif name := self._take(r"\?<([a-zA-Z][a-zA-Z0-9]*)>"):
             if name[1] in self.names:
                 raise refusal(f"two groups are named {name[1]}")
             self.names[name[1]] = self._groups + 1
         elif flags := self._take(r"\?([idmsuxU]*)(?:-([idmsuxU]*))?([:)])"):
             added, removed = (set((it or "").replace("U", "Uu")) for it in flags.group(1, 2))
-            self._flags, captures = (outer | added) - removed, False
+            self._flags, opening = (outer | added) - removed, "(?:"
             if flags[3] == ")":
                 return None
         elif self._sees("?"):
             raise refusal("unknown flag or kind of group after `(?`")
-        self._groups += captures
+        self._groups += opening == "("
+        own = {self._groups} if opening == "(" else set()
         self._descend()
         parts = self.alternatives()
+        self._closed |= own
         if not self._take(r"\)"):
             raise refusal("a group is not closed")
-        self._flags, self._depth = outer, self._depth - 1
-        return ["(" if captures else "(?:", *parts, ")"]
+        self._flags, self._is_behind, self._depth = outer, was_behind, self._depth - 1
+        return [opening, *parts, ")"]
 
     def _anchor(self, anchor: str) -> str:
         flags = self._flags - {"m"} if anchor == r"\Z" else self._flags
+        if self._is_backtracking:
+            return as_look_around(anchor, flags)
         if anchor in (r"\A", r"\z"):
             return anchor
         if anchor in (r"\b", r"\B"):
@@ -277,8 +339,6 @@ class _Parser:
             return int(escape[1], 8)
         if escape := self._take(r"\\c([A-Za-z])"):
             return ord(escape[1]) ^ 0x40
-        if self._take(r"\\[1-9k]"):
-            raise refusal("back references are not supported")
         raise refusal(f"the escape `{self.rest()[:2]}` is malformed or not supported")
 
     def _bracketed(self) -> CharSet:

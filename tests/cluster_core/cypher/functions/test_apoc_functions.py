@@ -269,7 +269,7 @@ async def test_functions_load_the_elements_that_they_read(town):
         ("coll.sum(['a'])", CypherError),
         ("map.get({}, 'a')", CypherError),
         ("text.replace('a', 'a', '$1')", CypherError),
-        ("text.split('a', '(?=a)')", CypherError),
+        ("text.split('a', '(?=a')", CypherError),
         ("convert.fromJsonMap('[]')", CypherError),
         ("convert.fromJsonList('[9223372036854775808]')", CypherError),
         ("convert.fromJsonList(apoc.text.repeat('[', 100000))", CypherError),

@@ -188,12 +188,10 @@ def test_no_value_grows_without_bound(grow: Callable[[Datum], Datum]) -> None:
             value = grow(value)
 
 
-def test_no_regular_expression_backtracks() -> None:
+def test_a_plain_regular_expression_does_not_backtrack() -> None:
     work: list[int] = []
     assert not matching.matches("a" * 10_000, "(a+)+b", work.append)
     assert matching.matches("ÄRGER", "(?iu)är.*", work.append)
     assert work[0] > work[1]
-    with pytest.raises(CypherError, match="look-around and atomic groups are not"):
-        matching.matches("a", "(?=a)a", work.append)
     with pytest.raises(TooLarge):
         matching.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)

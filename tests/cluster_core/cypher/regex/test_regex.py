@@ -44,6 +44,7 @@ CASES = [
     (r"(?m)\s*^", [], ["", "\n"]),
     (r"(?m)^a|b?", ["", "a"], ["c"]),
     (r".*\bber\b.*", ["ü ber", "ber"], ["über", "u\u0308ber"]),
+    (r"\p{InGreek}\P{InBasicLatin}\p{IsAlphabetic}", ["αéⅣ"], ["aéa", "αaa", "αé1"]),
     (r"(?U).\B.", ["é‿"], ["é "]),
 ]
 
@@ -57,28 +58,24 @@ def test_a_pattern_matches_what_it_matches_in_java(pattern, matching, others):
     "pattern",
     [
         *(
-            "(?=a)a",
-            "(?<!a)b",
-            r"(a)\1",
-            r"(?<n>a)\k<n>",
-            "a++",
-            "(?>a)",
             r"\G",
             r"\X",
-            r"\R+",
+            r"(?:a\R)+",
             "(?:^|a){2}",
-            "a{1001}",
+            r"(a\1)",
+            r"\1(a)",
+            "(?<=a++)b",
+            r"(?i)(a)\1(?u)\1",
         ),
-        *(
-            r"\p{IsAlphabetic}",
-            r"\p{InGreek}",
-            r"(?U)\p{Alpha}",
-            "[a&&[b]c]",
-            "[a&&]",
-            "(?m)$a(?-m)$b",
-        ),
+        *(r"\p{javaLowerCase}", r"\p{InPrivateUseArea}", r"(?U)\p{Alpha}", "[a&&[b]c]", "[a&&]"),
+        # Too large to compile.
+        *("a{999999999}", "(?=a)" + "(" * 40 + "a" + ")+" * 40, r"(?=a)" + r"\b" * 100),
         # Invalid in Java, though RE2 takes some of them.
         *(
+            r"\p{InNowhere}",
+            r"\k<n>",
+            r"(a)(?<=\1)",
+            r"[\1]",
             r"\p{Greek}",
             "(?P<n>a)",
             r"\C",
@@ -99,7 +96,6 @@ def test_a_pattern_matches_what_it_matches_in_java(pattern, matching, others):
         "(" * 2000,
         "[" * 2000,
         r"\pL" * 1000,
-        r"\pL{1000}",
     ],
     ids=lambda pattern: pattern[:20],
 )

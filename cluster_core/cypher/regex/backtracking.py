@@ -1,0 +1,197 @@
+"""Backtracking with a time limit, for the patterns that RE2 cannot run. It uses ``regex``.
+
+A match runs on the event loop, so it is stopped after :data:`TIME_S_MAX`, and the time that it took
+is charged: the statement then gives way before its next row. The library's timeout alone would not
+bound the work:
+
+- It reads the clock once in 256 operations, each of which may scan the whole text. So a long text
+  gets a slower, *stepwise* form of the pattern, in which each character is an operation.
+- Its clock is the CPU time of all threads. So a match that had little of it is tried again.
+- Compiling has no timeout, and copies a repeated part once for each required repetition. So the
+  size of the result is bounded first.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from functools import lru_cache, partial
+from time import thread_time
+from typing import Any, Final, NamedTuple
+
+from cluster_core.cypher.regex import charsets
+from cluster_core.cypher.regex.charsets import CharSet
+from cluster_core.cypher.regex.translation import LOOK_AROUND, parse_for_backtracking, refusal
+from cluster_core.errors import TooLarge
+
+__all__ = ["TIME_S_MAX", "Backtracker"]
+
+TIME_S_MAX: Final = 0.025
+_ATTEMPTS_MAX: Final = 3
+_CALL_WORK: Final = 10
+"""The microseconds of a match that finds its answer at once. They do not count against the time."""
+_SCAN_MAX: Final = 1 << 15
+"""Characters of the text times members of the largest class, up to which no steps are needed."""
+_PASS_MAX: Final = 1 << 23
+"""Characters times all members: even the stepwise form seeks a first character in one operation."""
+_MEMBERS_MAX: Final = 2_000
+"""Groups and members of classes in a pattern. Each takes the library about 30 µs to parse."""
+_NODES_MAX: Final = 10_000
+"""The same after repetitions are copied. Each takes about 200 bytes."""
+_RANGES_MAX: Final = 40
+"""A class of more ranges is written with general categories, which the library looks up at once."""
+_CATEGORIES: Final = ("L", "Lu", "Ll", "Lo", "M", "Mn", "N", "Nd", "P", "S")
+_GROUPS: Final = ("(", "(?:", "(?>", *LOOK_AROUND)
+_REQUIRED: Final = re.compile(r"\+|\{([0-9]+)|[*?]")
+
+
+class Backtracker:
+    """A compiled pattern. Raises CypherError if the pattern is refused."""
+
+    def __init__(self, pattern: str) -> None:
+        parts, self.names, work = parse_for_backtracking(pattern)
+        whole = (writer := _Writer()).alternatives(iter(parts))
+        self._text, self._plain = whole.text, _compiled(whole.text)
+        self._stepwise: Any = None
+        self._plain_length_max = _SCAN_MAX // max(writer.widest, writer.members // 8, 2)
+        self._length_max = _PASS_MAX // max(writer.members, 16)
+        self.groups: int = self._plain.groups
+        self.work: int = 2 * work + 30 * writer.members + whole.nodes
+        """The microseconds that compiling took."""
+
+    def matches(self, text: str, charge: Callable[[int], None]) -> bool:
+        fullmatch = self._program(text, charge).fullmatch
+        return _timed(partial(fullmatch, text), TIME_S_MAX, charge)[0] is not None
+
+    def search_all(self, text: str, charge: Callable[[int], None]) -> Iterator[Any]:
+        """Yield the library's matches from left to right. They share one time limit."""
+        search, position, left_s = self._program(text, charge).search, 0, TIME_S_MAX
+        while position <= len(text):
+            match, left_s = _timed(partial(search, text, position), left_s, charge)
+            if match is None:
+                return
+            yield match
+            position = match.end() + (match.start() == match.end())
+
+    def _program(self, text: str, charge: Callable[[int], None]) -> Any:
+        if len(text) <= self._plain_length_max:
+            return self._plain
+        if len(text) > self._length_max:
+            message = f"this regular expression backtracks, so it takes {self._length_max:,}"
+            raise TooLarge(f"{message} characters at most", limit=self._length_max)
+        if self._stepwise is None:
+            charge(self.work)
+            self._stepwise = _compiled(re.sub(r"\[.*?\]", r"(?:\g<0>|(*FAIL))", self._text))
+        return self._stepwise
+
+
+def _compiled(text: str) -> Any:
+    """Only the flag of the whole pattern decides which letters a backreference folds. Under ASCII,
+    each group must turn Unicode on again."""
+    import regex
+
+    if (folds_ascii := "(?ia:" in text) and "(?iu:" in text:
+        raise refusal("backreferences that ignore case must all have (?u), or none")
+    flags = regex.VERSION0 | (regex.ASCII if folds_ascii else regex.UNICODE)
+    try:
+        return regex.compile(f"(?:{text})".replace("(?:", "(?u:"), flags)
+    except (regex.error, RecursionError) as error:
+        raise refusal(getattr(error, "msg", "its groups are nested too deeply")) from None
+    finally:
+        regex.purge()  # the library's own cache would keep 500 patterns
+
+
+def _timed(
+    find: Callable[..., Any], left_s: float, charge: Callable[[int], None]
+) -> tuple[Any, float]:
+    """Return the match or None, and the time that is left. Raises TooLarge."""
+    for _ in range(_ATTEMPTS_MAX):
+        began_s = thread_time()
+        try:
+            # Releasing the interpreter lock would mean waiting for it at each clock reading.
+            match = find(concurrent=False, timeout=max(left_s, 0))
+        except TimeoutError:
+            match = False
+        spent_s = thread_time() - began_s
+        charge(_CALL_WORK + int(spent_s * 1e6))
+        left_s -= max(spent_s - _CALL_WORK / 1e6, 0)
+        if match is not False:
+            return match, left_s
+        if left_s < TIME_S_MAX / 2:
+            break
+    limit_ms = round(1_000 * TIME_S_MAX)
+    message = f"this regular expression backtracks for more than {limit_ms} ms on one string"
+    hint = "avoid nested repetition, or use no look-around and no backreference"
+    raise TooLarge(f"{message}: {hint}", limit=limit_ms)
+
+
+class _Piece(NamedTuple):
+    text: str
+    nodes: int
+    """Its size once it is compiled."""
+    may_be_empty: bool
+
+
+class _Writer:
+    """Writes parsed parts in the library's syntax, and bounds their size."""
+
+    def __init__(self) -> None:
+        self.members = 0
+        self.widest = 0
+
+    def alternatives(self, parts: Iterator[str | CharSet]) -> _Piece:
+        """Consume ``parts`` up to the end of the current group."""
+        branches: list[list[_Piece]] = [[]]
+        while (part := next(parts, ")")) != ")":
+            if part == "|":
+                branches.append([])
+            elif isinstance(part, str) and (required := _REQUIRED.match(part)):
+                count = int(required[1] or required[0] == "+")
+                branches[-1].append(_repeated(branches[-1].pop(), part, count))
+            else:
+                branches[-1].append(self._atom(part, parts))
+        nodes = sum(piece.nodes for branch in branches for piece in branch)
+        if nodes > _NODES_MAX or self.members > _MEMBERS_MAX:
+            raise refusal("it is too large: shorten it, or lower its minimum counts")
+        text = "|".join("".join(piece.text for piece in branch) for branch in branches)
+        may_be_empty = any(all(piece.may_be_empty for piece in branch) for branch in branches)
+        return _Piece(text, nodes + len(branches), may_be_empty)
+
+    def _atom(self, part: str | CharSet, rest: Iterator[str | CharSet]) -> _Piece:
+        if not isinstance(part, str):
+            text, size = _class(part)
+            self.members, self.widest = self.members + size, max(self.widest, size)
+            return _Piece(text, size, may_be_empty=False)
+        self.members += (size := 1 + len(part) // 4)
+        if part not in _GROUPS:  # an anchor, or a backreference, which is equally long everywhere
+            return _Piece(part, size, may_be_empty=r"\g<" not in part)
+        inner = self.alternatives(rest)
+        return _Piece(
+            f"{part}{inner.text})", inner.nodes, inner.may_be_empty or part in LOOK_AROUND
+        )
+
+
+def _repeated(piece: _Piece, quantifier: str, required: int) -> _Piece:
+    if required > 1 and piece.may_be_empty:  # Java stops after an empty iteration
+        raise refusal("a part that may be empty cannot have a minimum count")
+    nodes = (required + 1) * piece.nodes
+    return _Piece(piece.text + quantifier, nodes, piece.may_be_empty or not required)
+
+
+@lru_cache(maxsize=64)
+def _class(chars: CharSet) -> tuple[str, int]:
+    """Return the shorter of a class and its negation, and the number of its members."""
+    forms = (("", _members(chars)), ("^", _members(charsets.complement(chars))))
+    sign, members = min((form for form in forms if form[1]), key=lambda form: len(form[1]))
+    return f"[{sign}{''.join(members)}]", len(members)
+
+
+def _members(chars: CharSet) -> list[str]:
+    members = []
+    for name in _CATEGORIES:
+        if len(chars) > _RANGES_MAX:
+            category = charsets.named(name, ignore_case=False, unicode=False)
+            if charsets.includes(chars, category):
+                chars = charsets.intersection(chars, charsets.complement(category))
+                members.append(rf"\p{{{name}}}")
+    return members + [rf"\U{low:08x}" + rf"-\U{high:08x}" * (low < high) for low, high in chars]

@@ -1,0 +1,120 @@
+"""Tests of the patterns that need backtracking. The expected answers are those of Java 17."""
+
+from itertools import count
+
+import pytest
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.regex import backtracking, matching
+from cluster_core.cypher.regex.backtracking import Backtracker
+from cluster_core.cypher.regex.search import searcher_of
+from cluster_core.cypher.runtime.context import ExecutionContext
+from cluster_core.errors import TooLarge
+from tests.cluster_core.cypher.regex.test_regex import CASES as LINEAR_CASES
+from tests.cluster_core.cypher.town import value_of
+from tests.cluster_core.single_node import single_node
+
+# A pattern, strings that match it, and strings that do not.
+CASES = [
+    ("limit=(?!-1).+", ["limit=1"], ["limit=-1", "limit=\r"]),
+    (r"(?=.*\d)(?=.*[a-z]).{3,}", ["a-1"], ["a-٣", "a1"]),
+    (r".*(?<!\.tmp|~)", ["a.txt"], ["a.tmp", "a~"]),
+    (r"(?<quote>['|]).*\k<quote>", ["'a'"], ["'a|"]),
+    (r"(.)\1{2}\10", ["aaaa0"], ["aaaa"]),
+    (r"(a)?\1b", ["aab"], ["b"]),
+    (r"(?i)\b(\p{L}+) \1\b", ["éa éA"], ["éa Éa"]),
+    (r"(?iu)(\p{L}+) \1", ["éa ÉA"], ["ß ss"]),
+    ("a++a|b?+b", ["bb"], ["aa", "b"]),
+    ("(?>a|ab)c", ["ac"], ["abc"]),
+    ("(?:a|ab){2}+c", ["aac"], ["abac"]),
+    (r"\R{2}", ["\r\n\n"], ["\r\n"]),
+    (r"[\p{L} ]{1,255}", ["Zoë " * 63], ["a" * 256, "a1"]),
+    ("a{1001}", ["a" * 1001], ["a" * 1000]),
+    (r"(?:\b\w+\b ?){2}", ["a b"], ["ab"]),
+    (r"(?m)a$\n(?-m)b$\n", ["a\nb\n"], ["a\nb"]),
+]
+SEARCHES = [
+    ("(?<=[a-z])(?=[A-Z])", "oneTwoX", [(3, 3, [""]), (6, 6, [""])]),
+    (r"(\w)\1|(?=(x))", "😀aax", [(1, 3, ["aa", "a", None]), (3, 3, ["", None, "x"])]),
+    ("(?!b)|b", "ba", [(0, 1, ["b"]), (1, 1, [""]), (2, 2, [""])]),
+    ("(?=a).+?", "aab", [(0, 1, ["a"]), (1, 2, ["a"])]),
+]
+EXPLOSIVE = r"(a|aa)+\1[bc]"
+
+
+def free(work):
+    pass
+
+
+@pytest.mark.parametrize("is_stepwise", [False, True])
+def test_a_pattern_matches_what_it_matches_in_java(is_stepwise, monkeypatch):
+    if is_stepwise:
+        monkeypatch.setattr(backtracking, "_SCAN_MAX", 0)
+    for pattern, accepted, others in CASES + LINEAR_CASES:
+        compiled = Backtracker(pattern)
+        assert [text for text in accepted + others if compiled.matches(text, free)] == accepted
+
+
+@pytest.mark.parametrize(("pattern", "text", "expected"), SEARCHES)
+def test_a_search_finds_what_it_finds_in_java(pattern, text, expected):
+    assert list(searcher_of(pattern).find_all(text, free)) == expected
+
+
+def test_only_a_pattern_that_needs_it_backtracks():
+    assert not any(isinstance(searcher_of(case[0]), Backtracker) for case in LINEAR_CASES)
+    assert all(matching.matches(accepted[0], pattern, free) for pattern, accepted, _ in CASES)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "length", "said"),
+    [
+        (EXPLOSIVE, 100, "backtracks for more than 25 ms"),
+        ("(?:(?!.*b).)*", 400_000, "backtracks for more than 25 ms"),
+        ("(?=a).*", 600_000, "takes 524,288 characters at most"),
+    ],
+)
+def test_a_match_that_explodes_is_stopped(pattern, length, said):
+    with pytest.raises(TooLarge, match=said):
+        matching.matches("a" * length, pattern, free)
+
+
+def test_the_searches_in_one_text_share_the_time_limit(monkeypatch):
+    monkeypatch.setattr(backtracking, "thread_time", count(0, 0.01).__next__)
+    with pytest.raises(TooLarge, match="backtracks for more than"):
+        list(searcher_of("(?=a)").find_all("a" * 9, free))
+
+
+def test_a_match_is_tried_again_if_other_threads_have_used_its_time(monkeypatch):
+    monkeypatch.setattr(backtracking, "thread_time", count(0, 0.001).__next__)
+    outcomes = [None, TimeoutError()]
+
+    def find(**limits):
+        if error := outcomes.pop():
+            raise error
+        return "found"
+
+    assert backtracking._timed(find, backtracking.TIME_S_MAX, free)[0] == "found"
+
+
+async def test_statements_use_such_patterns_and_give_way_after_each_slow_match(monkeypatch):
+    async with single_node(ClusterConfig(partition_count=1)) as node:
+        replaced = r"RETURN apoc.text.replace('aab', '(?<x>.)\\1(?=b)', '${x}$1-')"
+        assert await value_of(node, replaced) == "aa-b"
+        with pytest.raises(TooLarge, match="backtracks for more than"):
+            await node.execute_cypher("RETURN $s =~ $p", {"s": "a" * 100, "p": EXPLOSIVE})
+
+        unpaused, pause = [], ExecutionContext.pause
+
+        async def counted(run):
+            unpaused.append(run.work)
+            await pause(run)
+
+        monkeypatch.setattr(ExecutionContext, "pause", counted)
+        monkeypatch.setattr(backtracking, "thread_time", count(0, 0.02).__next__)
+        for statement in (
+            "UNWIND range(1, 300) AS i WITH i WHERE 'n' + i =~ 'n(?!1).+' RETURN count(*)",
+            "RETURN size([i IN range(1, 300) WHERE 'n' + i =~ 'n(?!1).+'])",
+            "RETURN reduce(n = 0, i IN range(1, 300) | n + toInteger('n' + i =~ 'n(?!1).+'))",
+        ):
+            assert await value_of(node, statement) == 189
+            assert 20_000 <= max(unpaused) < 40_000
