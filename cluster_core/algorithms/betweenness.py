@@ -8,14 +8,14 @@ over them counts the paths, and a pass in reverse adds up the dependencies.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import repeat
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.algorithms.graph import Csr, EdgeList, compressed, firsts
+from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.columns.arrays import EMPTY, Array, cuts, spread
+from cluster_core.algorithms.traversal import distinct, expand
+from cluster_core.columns.arrays import EMPTY, Array
 
 __all__ = ["TooManyPaths", "betweenness", "betweenness_bytes"]
 
@@ -67,33 +67,16 @@ def betweenness(graph: EdgeList, sources: Array, *, simple: bool = True) -> Step
     return scores
 
 
-def _expand(lists: Csr, frontier: Array) -> Iterator[tuple[Array, Array, Array]]:
-    """Yield the tails, heads and places of the edges that leave ``frontier``, in bounded runs."""
-    nodes = frontier % lists.nodes
-    begins = lists.offsets.take(nodes)
-    degrees, copies = lists.offsets.take(nodes + 1) - begins, frontier - nodes
-    for cut in cuts(degrees, repeat(STEP_ITEMS)):
-        owners, places = spread(begins[cut], degrees[cut])
-        heads = copies[cut].take(owners) + lists.targets.take(places)
-        yield frontier[cut].take(owners), heads, places
-
-
-def _distinct(states: Array) -> Array:
-    states = np.sort(states)
-    distinct: Array = states[firsts(states)]
-    return distinct
-
-
 def _breadth_first(lists: Csr, frontier: Array, states: int) -> Steps[list[_Hops]]:
     layers, is_new = list[_Hops](), np.ones(states, np.bool_)
     while len(frontier):
         is_new[frontier], reached = False, [EMPTY]
-        for tails, heads, _ in _expand(lists, frontier):
+        for tails, heads, _ in expand(lists, frontier):
             onward = is_new.take(heads).nonzero()[0]
             layers.append(_Hops(tails.take(onward), heads.take(onward)))
-            reached.append(_distinct(layers[-1].heads))
+            reached.append(distinct(layers[-1].heads))
             yield array_work(3 * len(heads))
-        frontier = _distinct(np.concatenate(reached))
+        frontier = distinct(np.concatenate(reached))
     return layers
 
 
@@ -103,13 +86,13 @@ def _distances(lists: Csr, weights: Array, frontier: Array, states: int) -> Step
     distances[frontier] = 0
     while len(frontier):
         improved = [EMPTY]
-        for tails, heads, places in _expand(lists, frontier):
+        for tails, heads, places in expand(lists, frontier):
             offered = distances.take(tails) + weights.take(places)
             better = (offered < distances.take(heads)).nonzero()[0]
             np.minimum.at(distances, heads.take(better), offered.take(better))
-            improved.append(_distinct(heads.take(better)))
+            improved.append(distinct(heads.take(better)))
             yield array_work(3 * len(heads))
-        frontier = _distinct(np.concatenate(improved))
+        frontier = distinct(np.concatenate(improved))
     return distances
 
 
@@ -120,7 +103,7 @@ def _weighted(lists: Csr, frontier: Array, states: int) -> Steps[list[_Hops]]:
     distances = yield from _distances(lists, weights, frontier, states)
 
     def shortest(origins: Array) -> Iterator[tuple[_Hops, int]]:
-        for tails, heads, places in _expand(lists, origins):
+        for tails, heads, places in expand(lists, origins):
             is_tight = distances.take(tails) + weights.take(places) == distances.take(heads)
             yield _Hops(tails[is_tight], heads[is_tight]), array_work(3 * len(heads))
 
@@ -133,7 +116,7 @@ def _weighted(lists: Csr, frontier: Array, states: int) -> Steps[list[_Hops]]:
         for hops, work in shortest(frontier):
             layers.append(hops)
             np.subtract.at(waiting, hops.heads, 1)
-            ready.append(_distinct(hops.heads[waiting.take(hops.heads) == 0]))
+            ready.append(distinct(hops.heads[waiting.take(hops.heads) == 0]))
             yield work
         frontier = np.concatenate(ready)
     return layers

@@ -12,7 +12,7 @@ from typing import Any, Final
 import numpy as np
 
 from cluster_core.algorithms.components import lowest_members
-from cluster_core.algorithms.graph import EdgeList, compressed, firsts, shuffled
+from cluster_core.algorithms.graph import EdgeList, compressed, shuffled
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.arrays import Array
 
@@ -26,6 +26,7 @@ __all__ = [
     "louvain_bytes",
     "modularity",
     "move_nodes",
+    "row_maxima",
     "symmetric",
 ]
 
@@ -164,7 +165,12 @@ def _best_communities(links: Any, own: Array, degrees: Array, loops: Array, tota
     at_home = (links.indices == own.take(owners)).nonzero()[0]
     staying[owners.take(at_home)] += links.data.take(at_home)
     gains[at_home] = -np.inf
-    highest = np.maximum.reduceat(gains, links.indptr[:-1])
-    places = (gains == highest.take(owners)).nonzero()[0]
-    places = places[firsts(owners.take(places))]
-    return np.where(highest > staying + _GAIN_MIN * degrees, links.indices.take(places), own)
+    highest, best = row_maxima(links, gains)
+    return np.where(highest > staying + _GAIN_MIN * degrees, best, own)
+
+
+def row_maxima(rows: Any, values: Array) -> tuple[Array, Array]:
+    """Return the highest of ``values`` in each row, and its first column. No row may be empty."""
+    highest = np.maximum.reduceat(values, rows.indptr[:-1])
+    places = (values == highest.repeat(np.diff(rows.indptr))).nonzero()[0]
+    return highest, rows.indices.take(places.take(places.searchsorted(rows.indptr[:-1])))

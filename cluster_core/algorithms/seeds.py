@@ -9,7 +9,7 @@ import numpy as np
 from cluster_core.algorithms.graph import firsts
 from cluster_core.columns.arrays import Array
 
-__all__ = ["SEED_BYTES", "SEED_MAX", "inherited_ids", "initial_groups"]
+__all__ = ["SEED_BYTES", "SEED_MAX", "inherited_ids", "initial_groups", "initial_labels"]
 
 SEED_MAX: Final = 1 << 62
 """Leaves room for new ids."""
@@ -21,6 +21,12 @@ def initial_groups(seeds: Array) -> Array:
     """Return consecutively numbered groups, in which a node without a seed is alone."""
     distinct = np.where(seeds < 0, -1 - np.arange(len(seeds)), seeds)
     return np.unique(distinct, return_inverse=True)[1].astype(np.int32)
+
+
+def initial_labels(seeds: Array) -> tuple[Array, Array]:
+    """Return sorted ids, and the place of each node's. A node without a seed gets a higher id."""
+    ids = np.where(seeds < 0, seeds.max(initial=-1) + 1 + np.arange(len(seeds)), seeds)
+    return np.unique(ids, return_inverse=True)
 
 
 def inherited_ids(groups: Array, seeds: Array) -> Array:

@@ -1,18 +1,40 @@
-"""Breadth-first search that returns the order of its visits."""
+"""Traversal: the expansion of a frontier, and breadth-first search in the order of its visits."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import repeat
 from typing import Final
 
 import numpy as np
 
-from cluster_core.algorithms.graph import EdgeList, compressed
-from cluster_core.algorithms.steps import Steps
-from cluster_core.columns.arrays import Array
+from cluster_core.algorithms.graph import Csr, EdgeList, compressed, firsts
+from cluster_core.algorithms.steps import STEP_ITEMS, Steps
+from cluster_core.columns.arrays import Array, cuts, spread
 
-__all__ = ["breadth_first", "breadth_first_bytes"]
+__all__ = ["breadth_first", "breadth_first_bytes", "distinct", "expand"]
 
 _VISIT_WORK: Final = 5
+
+
+def expand(lists: Csr, frontier: Array) -> Iterator[tuple[Array, Array, Array]]:
+    """Yield the tails, heads and places of the edges that leave ``frontier``, in bounded runs.
+
+    A number beyond the last node stands for a node in a further copy of the graph.
+    """
+    nodes = frontier % lists.nodes
+    begins = lists.offsets.take(nodes)
+    degrees, copies = lists.offsets.take(nodes + 1) - begins, frontier - nodes
+    for cut in cuts(degrees, repeat(STEP_ITEMS)):
+        owners, places = spread(begins[cut], degrees[cut])
+        heads = copies[cut].take(owners) + lists.targets.take(places)
+        yield frontier[cut].take(owners), heads, places
+
+
+def distinct(states: Array) -> Array:
+    states = np.sort(states)
+    kept: Array = states[firsts(states)]
+    return kept
 
 
 def breadth_first_bytes(graph: EdgeList) -> int:

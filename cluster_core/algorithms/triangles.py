@@ -1,4 +1,4 @@
-"""Triangle counting by masked sparse matrix products, and triangle listing."""
+"""Triangle counting by masked sparse matrix products, triangle listing, and clustering."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.adjacency import pair_keys
 from cluster_core.columns.arrays import Array, cuts, spread
 
-__all__ = ["triangle_counts", "triangle_counts_bytes", "triangle_pages"]
+__all__ = ["clustering_coefficients", "triangle_counts", "triangle_counts_bytes", "triangle_pages"]
 
 _PAGE_PATHS: Final = 2_000
 
@@ -42,6 +42,17 @@ def triangle_counts(graph: EdgeList, degree_max: int | None = None) -> Steps[Arr
     return counts
 
 
+def clustering_coefficients(graph: EdgeList, counts: Array | None = None) -> Steps[Array]:
+    """Return the share of the pairs of each node's neighbours that are neighbours themselves.
+
+    ``counts`` are the triangles, if they are known. A node that they leave out gets NaN.
+    """
+    if counts is None:
+        counts = yield from triangle_counts(graph)
+    degrees = _degrees((yield from _simple(graph)))
+    return np.where(counts < 0, np.nan, 2 * counts / np.maximum(degrees * (degrees - 1), 1))
+
+
 def triangle_pages(graph: EdgeList, degree_max: int | None = None) -> Steps[Iterator[Array]]:
     """Return lazy pages with the sorted corners of each triangle. A page may be empty."""
     lists, _ = yield from _upward(graph, degree_max)
@@ -63,7 +74,7 @@ def triangle_pages(graph: EdgeList, degree_max: int | None = None) -> Steps[Iter
 def _upward(graph: EdgeList, degree_max: int | None) -> Steps[tuple[Csr, Array]]:
     """Return the edges toward higher degrees, and a mask of the nodes that are left out."""
     graph = yield from _simple(graph)
-    degrees = sum(np.bincount(it, minlength=graph.nodes) for it in (graph.sources, graph.targets))
+    degrees = _degrees(graph)
     is_excluded = np.greater(degrees, graph.nodes if degree_max is None else degree_max)
     graph = graph.where(~(is_excluded.take(graph.sources) | is_excluded.take(graph.targets)))
     yield array_work(graph.edges)
@@ -71,6 +82,11 @@ def _upward(graph: EdgeList, degree_max: int | None) -> Steps[tuple[Csr, Array]]
     lower = np.where(is_upward, graph.sources, graph.targets)
     higher = np.where(is_upward, graph.targets, graph.sources)
     return (yield from compressed(EdgeList(graph.nodes, lower, higher))), is_excluded
+
+
+def _degrees(graph: EdgeList) -> Array:
+    outgoing = np.bincount(graph.sources, minlength=graph.nodes)
+    return outgoing + np.bincount(graph.targets, minlength=graph.nodes)
 
 
 def _simple(graph: EdgeList) -> Steps[EdgeList]:

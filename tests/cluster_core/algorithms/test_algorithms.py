@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import threading
 import tracemalloc
+from collections import Counter
 from functools import partial
-from itertools import count, permutations
+from itertools import count, islice, permutations
 
 import networkx as nx
 import numpy as np
@@ -14,14 +15,19 @@ import pytest
 
 from cluster_core.algorithms import (
     betweenness,
+    closeness,
     components,
+    cores,
     degree,
     dijkstra,
+    eigenvector,
     fastrp,
+    label_propagation,
     leiden,
     louvain,
     pagerank,
     similarity,
+    traversal,
     triangles,
 )
 from cluster_core.algorithms.graph import EdgeList
@@ -35,7 +41,7 @@ def graph(request, monkeypatch):
     """It has self-loops, parallel edges and isolated nodes. Half are weighted, with many ties."""
     seed = request.param
     if seed % 4 >= 2:
-        for module in (betweenness, components, fastrp, similarity, triangles):
+        for module in (betweenness, components, fastrp, similarity, traversal, triangles):
             monkeypatch.setattr(module, "STEP_ITEMS", 40)
         monkeypatch.setattr(betweenness, "_BATCH_ITEMS", 1_000)
     random = np.random.default_rng(seed)
@@ -53,6 +59,10 @@ def finished(steps):
             next(steps)
     except StopIteration as end:
         return end.value
+
+
+def first_steps(steps, count):
+    yield from islice(steps, count)
 
 
 def reference(graph, kind=nx.MultiDiGraph):
@@ -80,6 +90,16 @@ def ranked(graph, *options):
     return (yield from pagerank.pagerank(layout, *options)).scores
 
 
+def eigenvector_scores(graph, *limits):
+    layout = yield from eigenvector.eigenvector_layout(graph)
+    return (yield from eigenvector.eigenvector(layout, *limits)).scores
+
+
+def propagated(graph, iterations_max=2):
+    initial = np.arange(graph.nodes)
+    return (yield from label_propagation.label_propagation(graph, initial, iterations_max)).labels
+
+
 def leiden_levels(graph, levels_max=10, resolution=1.0):
     return (yield from leiden.leiden(graph, levels_max, 1e-7, resolution, 0.01, 0)).levels
 
@@ -98,6 +118,11 @@ def cheapest(graph, ids, source):
 
 ALGORITHMS = {
     "pagerank": (lambda it: ranked(it, 0.85, 20, 0), pagerank.pagerank_bytes),
+    "eigenvector": (lambda it: eigenvector_scores(it, 5, 0), pagerank.pagerank_bytes),
+    "closeness": (closeness.closeness, closeness.closeness_bytes),
+    "cores": (cores.core_numbers, cores.core_numbers_bytes),
+    "labels": (propagated, label_propagation.label_propagation_bytes),
+    "clustering": (triangles.clustering_coefficients, triangles.triangle_counts_bytes),
     "weak": (components.weak_components, components.weak_components_bytes),
     "strong": (strong, components.strong_components_bytes),
     "triangles": (
@@ -121,6 +146,62 @@ def test_pagerank_is_proportional_to_that_of_networkx(graph, sources):
     restarts = sources and dict.fromkeys(sources, 1)
     expected = nx.pagerank(reference(graph), 0.7, restarts, max_iter=500, tol=1e-13)
     assert scores / scores.sum() == pytest.approx(in_order(expected), abs=1e-9)
+
+
+def test_eigenvector_centrality_is_that_of_networkx(graph):
+    theirs = nx.DiGraph()
+    theirs.add_nodes_from(range(graph.nodes))
+    multigraph = reference(graph)
+    for source, target, weight in multigraph.edges(data="weight"):
+        total = 1 if graph.weights is None else multigraph.out_degree(source, "weight")
+        earlier = theirs.get_edge_data(source, target, {"weight": 0})["weight"]
+        theirs.add_edge(source, target, weight=earlier + weight / total)
+    expected = nx.eigenvector_centrality(theirs, 5_000, 1e-6, weight="weight")
+    found = finished(eigenvector_scores(graph, 5_000, 1e-6))
+    assert found == pytest.approx(in_order(expected), abs=0.01)
+
+
+@pytest.mark.parametrize("is_scaled", [False, True])
+def test_closeness_is_that_of_networkx(graph, is_scaled, monkeypatch):
+    monkeypatch.setattr(closeness, "_SOURCES", 16 if is_scaled else 64)
+    expected = nx.closeness_centrality(reference(graph, nx.DiGraph), wf_improved=is_scaled)
+    found = finished(closeness.closeness(graph, is_scaled=is_scaled))
+    assert found == pytest.approx(in_order(expected))
+
+
+def test_closeness_counts_more_sources_and_hops_than_a_word_has_bits():
+    path = EdgeList(70, *np.array([range(69), range(1, 70)], np.int32))
+    expected = nx.closeness_centrality(reference(path), wf_improved=False)
+    assert finished(closeness.closeness(path)) == pytest.approx(in_order(expected))
+
+
+def test_core_numbers_and_clustering_are_those_of_networkx(graph):
+    theirs = reference(graph, nx.Graph)
+    found = finished(triangles.clustering_coefficients(graph))
+    assert found == pytest.approx(in_order(nx.clustering(theirs)))
+    theirs.remove_edges_from(list(nx.selfloop_edges(theirs)))
+    simple = EdgeList(graph.nodes, *np.array(theirs.edges, np.int32).T)
+    expected = in_order(nx.core_number(theirs))
+    assert finished(cores.core_numbers(simple)).tolist() == expected
+    assert finished(cores.core_numbers(simple.undirected(), is_symmetric=True)).tolist() == expected
+
+
+@pytest.mark.parametrize("graph", SEEDS[:4], indirect=True)
+def test_label_propagation_ends_with_the_heaviest_label_among_the_neighbours(graph):
+    labels = finished(propagated(graph.undirected(), 100))
+    theirs = reference(graph.undirected())
+    for node in theirs:
+        votes = Counter()
+        for _, target, weight in theirs.out_edges(node, data="weight"):
+            votes[labels[target]] += weight
+        assert labels[node] == max(sorted(votes), key=votes.get, default=node)
+
+
+def test_label_propagation_finds_the_communities_that_networkx_finds():
+    theirs = nx.planted_partition_graph(4, 25, 0.7, 0.003, seed=1)
+    graph = EdgeList(100, *np.array(theirs.edges, np.int32).T).undirected()
+    found = groups_of(components.lowest_members(finished(propagated(graph, 10))))
+    assert found == sorted(nx.community.label_propagation_communities(theirs), key=min)
 
 
 def test_weak_components(graph):
@@ -276,7 +357,15 @@ def test_graphs_without_edges_or_weight_have_finite_results(name, nodes, weights
     assert np.isfinite(result).all()
 
 
-@pytest.mark.parametrize("name", [*ALGORITHMS, "dijkstra", "similarity"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(
+            name, marks=[pytest.mark.full] * (name in ("eigenvector", "labels", "clustering"))
+        )
+        for name in (*ALGORITHMS, "dijkstra", "similarity")
+    ],
+)
 @pytest.mark.parametrize("is_weighted", [False, True])
 @pytest.mark.parametrize(("nodes", "edges"), [(300, 30_000), (15_000, 15_000)])
 def test_an_algorithm_allocates_no_more_than_it_declares(name, is_weighted, nodes, edges):
@@ -284,6 +373,10 @@ def test_an_algorithm_allocates_no_more_than_it_declares(name, is_weighted, node
     start, size_of = {
         **ALGORITHMS,
         "dijkstra": (lambda it: cheapest(it, ids, 0), dijkstra.dijkstra_bytes),
+        "closeness": (
+            lambda it: first_steps(closeness.closeness(it), 60),
+            closeness.closeness_bytes,
+        ),
         "similarity": (
             lambda it: similarity.similar_pairs(it, similarity.Comparison()),
             lambda it: similarity.similar_pairs_bytes(it, 10),

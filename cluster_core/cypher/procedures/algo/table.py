@@ -13,14 +13,18 @@ import numpy as np
 
 from cluster_core.algorithms import components
 from cluster_core.algorithms.betweenness import TooManyPaths, betweenness, betweenness_bytes
+from cluster_core.algorithms.closeness import closeness, closeness_bytes
+from cluster_core.algorithms.cores import core_numbers, core_numbers_bytes
 from cluster_core.algorithms.degree import degrees, degrees_bytes
 from cluster_core.algorithms.dijkstra import PathTree, dijkstra, dijkstra_bytes, dijkstra_layout
+from cluster_core.algorithms.eigenvector import eigenvector, eigenvector_layout
 from cluster_core.algorithms.fastrp import Embedding, fastrp, fastrp_bytes, features_bytes
-from cluster_core.algorithms.graph import EdgeList, shuffled
+from cluster_core.algorithms.graph import WEIGHT_MAX, EdgeList, Incoming, shuffled
+from cluster_core.algorithms.label_propagation import label_propagation, label_propagation_bytes
 from cluster_core.algorithms.leiden import leiden, leiden_bytes
 from cluster_core.algorithms.louvain import louvain, louvain_bytes, modularity
-from cluster_core.algorithms.pagerank import pagerank, pagerank_bytes, pagerank_layout
-from cluster_core.algorithms.seeds import SEED_BYTES, inherited_ids, initial_groups
+from cluster_core.algorithms.pagerank import Ranking, pagerank, pagerank_bytes, pagerank_layout
+from cluster_core.algorithms.seeds import SEED_BYTES, inherited_ids, initial_groups, initial_labels
 from cluster_core.algorithms.similarity import (
     METRICS,
     Comparison,
@@ -29,7 +33,12 @@ from cluster_core.algorithms.similarity import (
 )
 from cluster_core.algorithms.steps import Steps
 from cluster_core.algorithms.traversal import breadth_first, breadth_first_bytes
-from cluster_core.algorithms.triangles import triangle_counts, triangle_counts_bytes, triangle_pages
+from cluster_core.algorithms.triangles import (
+    clustering_coefficients,
+    triangle_counts,
+    triangle_counts_bytes,
+    triangle_pages,
+)
 from cluster_core.columns.arrays import Array, gather
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.algo.jobs import (
@@ -73,26 +82,21 @@ def _scores(scores: Array, **more: Datum) -> NodeValues:
     return NodeValues([scores], lambda: {"centralityDistribution": distribution(scores), **more})
 
 
-def _page_rank(options: Options) -> Job:
-    damping, scaler = (
-        options.number("dampingFactor", 0.85, 1),
-        options.choice("scaler", [*_SCALERS]),
-    )
+def _ranking(
+    options: Options,
+    rank: Callable[..., Steps[Ranking]],
+    layout_of: Callable[[EdgeList], Steps[Incoming]],
+) -> Job:
+    """The job of a power iteration. ``rank`` takes the layout, the limits and the sources."""
+    scaler = options.choice("scaler", [*_SCALERS])
     setup = int(options.is_gds)  # GDS counts the initialization as an iteration
     limits = options.count("maxIterations", 20) - setup, options.number("tolerance", 1e-7)
     orientation = options.choice("orientation", ORIENTATIONS)
     sources = options.value("sourceNodes", Kind.LIST | _NODE_OR_ID, [])
 
     def steps(given: Input) -> Steps[NodeValues]:
-        build = pagerank_layout(given.graph)
-        layout = yield from given.subgraph.layout((pagerank, orientation), build)
-        ranking = yield from pagerank(
-            layout,
-            damping,
-            *limits,
-            given.nodes.get("sourceNodes"),
-            is_tolerance_local=options.is_gds,
-        )
+        layout = yield from given.subgraph.layout((layout_of, orientation), layout_of(given.graph))
+        ranking = yield from rank(layout, *limits, given.nodes.get("sourceNodes"))
         scores, divisor = _SCALERS[scaler if given.graph.nodes else "NONE"](ranking.scores)
         scores = scores / divisor if divisor else np.zeros(len(scores))
         iterations = setup + ranking.iterations
@@ -101,6 +105,29 @@ def _page_rank(options: Options) -> Job:
     return Job(
         pagerank_bytes, steps, orientation, {} if sources == [] else {"sourceNodes": sources}
     )
+
+
+def _page_rank(options: Options) -> Job:
+    damping = options.number("dampingFactor", 0.85, 1)
+
+    def rank(layout: Incoming, *rest: Datum) -> Steps[Ranking]:
+        return pagerank(layout, damping, *rest, is_tolerance_local=options.is_gds)
+
+    return _ranking(options, rank, pagerank_layout)
+
+
+def _eigenvector(options: Options) -> Job:
+    rank = partial(eigenvector, does_shift_fade=options.is_gds)
+    return _ranking(options, rank, eigenvector_layout)
+
+
+def _closeness(options: Options) -> Job:
+    is_scaled = options.flag("useWassermanFaust")
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        return _scores((yield from closeness(given.graph, is_scaled=is_scaled)))
+
+    return Job(closeness_bytes, steps, options.choice("orientation", ORIENTATIONS))
 
 
 def _betweenness(options: Options) -> Job:
@@ -135,11 +162,11 @@ def _degree(options: Options) -> Job:
 class _Groups:
     """The options and the result that components and communities share."""
 
-    def __init__(self, options: Options, noun: str) -> None:
+    def __init__(self, options: Options, noun: str, *, has_levels: bool = False) -> None:
         self._noun = noun
         self._is_consecutive = options.flag("consecutiveIds")
         self._size_min = options.count(f"min{noun.title()}Size", 1)
-        self._with_levels = noun == "community" and options.flag("includeIntermediateCommunities")
+        self._with_levels = has_levels and options.flag("includeIntermediateCommunities")
         self._seed = options.given.get("seedProperty") and options.value(
             "seedProperty", Kind.STRING
         )
@@ -155,6 +182,19 @@ class _Groups:
     def of_components(self, given: Input, groups: Array) -> NodeValues:
         ids = self._ids(given, groups)
         return NodeValues([ids], partial(self._sizes, groups), self._large_enough(groups))
+
+    def labels(self, given: Input) -> tuple[Array | None, Array]:
+        """Return the ids of the labels if there are seeds, and the first label of each node."""
+        if self._seed:
+            return initial_labels(given.subgraph.seeds(self._seed))
+        return None, np.arange(given.graph.nodes)
+
+    def of_labels(
+        self, given: Input, labels: Array, ids: Array | None, **more: Datum
+    ) -> NodeValues:
+        groups = components.lowest_members(labels)
+        column = self._ids(given, groups) if ids is None else ids.take(labels)
+        return NodeValues([column], lambda: self._sizes(groups) | more, self._large_enough(groups))
 
     def of_levels(
         self, given: Input, levels: list[Array], resolution: float = 1.0, **more: Datum
@@ -212,7 +252,10 @@ def _scc(options: Options) -> Job:
 
 
 def _louvain(options: Options) -> Job:
-    levels_max, groups = options.count("maxLevels", 10), _Groups(options, "community")
+    levels_max, groups = (
+        options.count("maxLevels", 10),
+        _Groups(options, "community", has_levels=True),
+    )
     limits = options.count("maxIterations", 10), options.number("tolerance", 1e-4)
 
     def steps(given: Input) -> Steps[NodeValues]:
@@ -225,7 +268,10 @@ def _louvain(options: Options) -> Job:
 
 
 def _leiden(options: Options) -> Job:
-    levels_max, groups = options.count("maxLevels", 10), _Groups(options, "community")
+    levels_max, groups = (
+        options.count("maxLevels", 10),
+        _Groups(options, "community", has_levels=True),
+    )
     tolerance, gamma = options.number("tolerance", 1e-4), options.number("gamma", 1.0, _FACTOR_MAX)
     theta, seed = options.number("theta", 0.01), options.value("randomSeed", Kind.INTEGER, 0)
 
@@ -238,6 +284,54 @@ def _leiden(options: Options) -> Job:
         return groups.of_levels(given, levels, gamma, didConverge=is_done, nodeCount=graph.nodes)
 
     return Job(partial(leiden_bytes, levels_max=levels_max), steps, feature_bytes=groups.seed_bytes)
+
+
+def _node_numbers(given: Input, name: str | None, least: int) -> Array | None:
+    """Return the values of a node property, if one is named."""
+    if not name:
+        return None
+    values = given.subgraph.features([name])
+    if values.shape[1] != 1 or not ((values >= least) & (values <= WEIGHT_MAX)).all():
+        raise argument_error(
+            f"the property `{name}` must be a number from {least} to {WEIGHT_MAX:g}"
+        )
+    return values[:, 0]
+
+
+def _label_propagation(options: Options) -> Job:
+    iterations_max, groups = options.count("maxIterations", 10), _Groups(options, "community")
+    weight = options.value("nodeWeightProperty", Kind.STRING)
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        (ids, initial), weights = groups.labels(given), _node_numbers(given, weight, 0)
+        labels, ran, is_done = yield from label_propagation(
+            given.graph, initial, iterations_max, weights
+        )
+        return groups.of_labels(given, labels, ids, ranIterations=ran, didConverge=is_done)
+
+    orientation = options.choice("orientation", ORIENTATIONS)
+    return Job(label_propagation_bytes, steps, orientation, feature_bytes=groups.seed_bytes)
+
+
+def _k_core(options: Options) -> Job:
+    def steps(given: Input) -> Steps[NodeValues]:
+        cores = yield from core_numbers(given.graph, is_symmetric=given.subgraph.is_symmetric)
+        return NodeValues([cores], lambda: {"degeneracy": int(cores.max(initial=0))})
+
+    return Job(core_numbers_bytes, steps)
+
+
+def _clustering(options: Options) -> Job:
+    known = options.value("triangleCountProperty", Kind.STRING)
+
+    def steps(given: Input) -> Steps[NodeValues]:
+        shares = yield from clustering_coefficients(given.graph, _node_numbers(given, known, -1))
+        mean = float(shares.sum()) / max(len(shares), 1)
+        return NodeValues(
+            [shares], lambda: {"averageClusteringCoefficient": mean, "nodeCount": len(shares)}
+        )
+
+    return Job(triangle_counts_bytes, steps)
 
 
 def _triangle_count(options: Options) -> Job:
@@ -362,6 +456,8 @@ _WEIGHTED: Final = ("relationshipWeightProperty", "defaultWeight")
 _DIRECTED: Final = (*_WEIGHTED, "orientation")
 _SCORE: Final = {"score": _F}
 _CENTRALITY: Final = {"centralityDistribution": _M}
+_PROGRESS: Final = {"ranIterations": _I, "didConverge": _B}
+_RANKING_OPTIONS: Final = (*_DIRECTED, "maxIterations", "tolerance", "sourceNodes", "scaler")
 _COMPONENT: Final = {"componentId": _I}
 _COMPONENTS: Final = {"componentCount": _I, "componentDistribution": _M}
 _COMPONENT_OPTIONS: Final = ("consecutiveIds", "minComponentSize")
@@ -383,9 +479,25 @@ BY_NODE: Final = (
         "pageRank",
         "The PageRank of each node.",
         _page_rank,
-        (*_DIRECTED, "dampingFactor", "maxIterations", "tolerance", "sourceNodes", "scaler"),
+        (*_RANKING_OPTIONS, "dampingFactor"),
         _SCORE,
-        {"ranIterations": _I, "didConverge": _B, **_CENTRALITY},
+        _PROGRESS | _CENTRALITY,
+    ),
+    Algorithm(
+        "eigenvector",
+        "The eigenvector centrality of each node.",
+        _eigenvector,
+        _RANKING_OPTIONS,
+        _SCORE,
+        _PROGRESS | _CENTRALITY,
+    ),
+    Algorithm(
+        "closeness",
+        "The closeness centrality of each node.",
+        _closeness,
+        ("orientation", "useWassermanFaust"),
+        _SCORE,
+        _CENTRALITY,
     ),
     Algorithm(
         "betweenness",
@@ -427,6 +539,28 @@ BY_NODE: Final = (
         (*_COMMUNITY_OPTIONS, "gamma", "theta", "randomSeed"),
         _COMMUNITY,
         {**_COMMUNITIES, "didConverge": _B, "nodeCount": _I},
+    ),
+    Algorithm(
+        "labelPropagation",
+        "The community of each node by label propagation.",
+        _label_propagation,
+        (
+            *(*_DIRECTED, "maxIterations", "nodeWeightProperty", "seedProperty"),
+            *("consecutiveIds", "minCommunitySize"),
+        ),
+        {"communityId": _I},
+        {**_PROGRESS, "communityCount": _I, "communityDistribution": _M},
+    ),
+    Algorithm(
+        "kcore", "The core value of each node.", _k_core, (), {"coreValue": _I}, {"degeneracy": _I}
+    ),
+    Algorithm(
+        "localClusteringCoefficient",
+        "The local clustering coefficient of each node.",
+        _clustering,
+        ("triangleCountProperty",),
+        {"localClusteringCoefficient": _F},
+        {"averageClusteringCoefficient": _F, "nodeCount": _I},
     ),
     Algorithm(
         "triangleCount",

@@ -268,10 +268,11 @@ class Selected(Subgraph):
         columns = [
             self.whole.properties[name][self.nodes_in_whole[rows]] for name in dict.fromkeys(names)
         ]
-        if any(is_missing(column).any() for column in columns):
-            raise argument_error("a node lacks one of the `featureProperties`: project a default")
-        if any(missing_items(column).any() for column in columns):
-            raise argument_error("the lists in one of the `featureProperties` differ in length")
+        for name, column in zip(dict.fromkeys(names), columns, strict=True):
+            if is_missing(column).any():
+                raise argument_error(f"a node lacks the property `{name}`: project a default")
+            if missing_items(column).any():
+                raise argument_error(f"the lists in the property `{name}` differ in length")
         return np.column_stack(columns)
 
     def seeds(self, name: str) -> Array:

@@ -59,7 +59,7 @@ _ARGUMENTS: Final = {"graphName": _S, "configuration": Kind.MAP}
 _PAGE: Final = 1_000
 _NEUTRAL: Final[dict[str, Datum]] = {"threshold": 0, "labelfilter": [], "seedproperty": ""}
 """GDS reads these values as the absence of their option, and its client sends some of them."""
-_SKIPPING_NEGATIVE_WEIGHTS: Final = ("degree", "pageRank", "wcc")
+_SKIPPING_NEGATIVE_WEIGHTS: Final = ("degree", "eigenvector", "pageRank", "wcc")
 
 
 @dataclass(frozen=True)

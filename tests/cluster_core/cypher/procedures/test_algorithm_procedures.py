@@ -224,6 +224,7 @@ async def test_an_empty_selection_has_no_rows(node):
         "degree",
         "leiden",
         "nodeSimilarity",
+        *("eigenvector", "closeness", "labelPropagation", "kcore", "localClusteringCoefficient"),
     ):
         assert await rows_of(node, f"CALL algo.{name}({{nodeLabels: 'Unused'}})") == []
     scores = await by_node(node, "pageRank", "score", {"relationshipTypes": []})
