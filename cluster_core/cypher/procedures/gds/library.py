@@ -17,6 +17,7 @@ from cluster_core.cypher.procedures.gds.graph import (
     require_known,
     values_of,
 )
+from cluster_core.cypher.procedures.gds.query_projection import PROJECT_CYPHER
 from cluster_core.cypher.procedures.gds.stored import nodes_by_id, prefetch_nodes
 from cluster_core.cypher.procedures.signatures import (
     Invocation,
@@ -138,6 +139,7 @@ def _constant(name: str, description: str, *rows: dict[str, Datum]) -> Procedure
 
 TABLE: Final[tuple[Procedure, ...]] = (
     *graph_procedures.TABLE,
+    PROJECT_CYPHER,
     *element_procedures.TABLE,
     *modes.TABLE,
     built_in(

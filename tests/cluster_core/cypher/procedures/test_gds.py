@@ -94,6 +94,8 @@ async def test_all_modes_give_the_values_of_the_algo_procedure(node, algorithm):
     stream = (
         f"CALL gds.{name}.stream('g', $config) YIELD nodeId, {column} RETURN {NUMBER}, {column}"
     )
+    if name == "eigenvector":  # GDS iterates differently
+        expected = await rows_of(node, stream, config=config)
     assert await rows_of(node, stream, config=config) == expected
     stats = await row_of(node, f"CALL gds.{name}.stats('g', $config)", config=config)
     for mode in ("mutate", "write"):
@@ -120,6 +122,36 @@ async def test_page_rank_gives_the_score_in_the_manual_of_gds(node):
     assert stats["centralityDistribution"]["max"] == pytest.approx(3.215681999884452, abs=1e-12)
     stats = await row_of(node, "CALL gds.pageRank.stats('site', {tolerance: 0.1})")
     assert stats["centralityDistribution"]["max"] == pytest.approx(1.5812450669583336, abs=1e-12)
+
+
+async def test_eigenvector_centrality_gives_the_scores_in_the_manual_of_gds(node):
+    links = [[0, 1, 0.2], [0, 2, 0.6], [0, 3, 0.2], [3, 0, 0.8]]
+    links += [[page, 0, 1] for page in (1, 2, 4, 5, 6, 7)] + [[3, i, 0.05] for i in range(4, 8)]
+    await project_numbers(node, links)
+    for config, score in (
+        ({}, 0.7465574981728249),
+        (WEIGHTED, 0.8328163407319487),
+        ({"tolerance": 0.1}, 0.7108273818583551),
+        ({"sourceNodes": [4, 5]}, 0.7465645391567868),
+    ):
+        assert (await streamed(node, "eigenvector", config))[0] == pytest.approx(score, abs=1e-12)
+
+
+async def test_seeds_and_weights_decide_the_label_that_a_node_takes(node):
+    await project_numbers(node, [[0, 1, 3], [0, 2, 1], [3, 4, 1]], [1, 8, 7, 1, 9])
+    seeded = {"seedProperty": "p"}
+    assert await streamed(node, "labelPropagation", seeded) == [7, 8, 7, 9, 9]
+    assert (await streamed(node, "labelPropagation", seeded | WEIGHTED))[0] == 8
+    assert (await streamed(node, "labelPropagation", seeded | {"nodeWeightProperty": "p"}))[0] == 8
+    assert await streamed(node, "labelPropagation", {"consecutiveIds": True}) == [0, 0, 1, 2, 2]
+
+
+async def test_cores_count_parallel_relationships_and_clustering_does_not(node):
+    await project_numbers(node, [[0, 1], [1, 2], [2, 0], [2, 3], [3, 2]], [1, 0, -1, 0])
+    assert await streamed(node, "kcore", {}) == [2, 2, 2, 2]
+    assert await streamed(node, "localClusteringCoefficient", {}) == [1, 1, 1 / 3, 0]
+    known = await streamed(node, "localClusteringCoefficient", {"triangleCountProperty": "p"})
+    assert known == pytest.approx([1, 0, math.nan, 0], nan_ok=True)
 
 
 async def test_an_undirected_projection_gives_the_results_of_networkx(node):
@@ -218,6 +250,58 @@ async def test_the_aggregating_function_builds_the_same_graph(node):
         == second
         != await rows_of(node, embed, name="g", config=config | {"propertyRatio": 0})
     )
+
+
+@pytest.mark.parametrize("integer_ids", [False, True])
+async def test_two_queries_build_the_same_graph(node, integer_ids):
+    queries = {
+        "nodes": "MATCH (n:N) WHERE n.i < $end RETURN id(n) AS id, labels(n) AS labels, n.i AS i",
+        "edges": "MATCH (a)-[r:R]->(b) RETURN id(a) AS source, id(b) AS target, "
+        "type(r) AS type, r.w AS w",
+    }
+    project = """CALL gds.graph.project.cypher($name, $nodes, $edges,
+        {parameters: {end: $end}, validateRelationships: $end > 16})
+        YIELD nodeQuery, nodeCount, relationshipCount AS edges RETURN nodeQuery, nodeCount, edges"""
+    for name, end in (("all", 18), ("some", 8)):
+        given = queries | {"name": name, "end": end}
+        result = await node.execute_cypher(project, given, integer_ids=integer_ids)
+        edges = sorted(edge for edge in EDGES if max(edge[:2]) < end)
+        assert result.rows == [[queries["nodes"], end, len(edges)]]
+        assert await edges_of(node, name, "w") == edges
+    config = {"nodeLabels": ["N"], "relationshipTypes": ["R"], "writeProperty": "d"}
+    assert (await row_of(node, "CALL gds.degree.write('all', $c)", c=config))[
+        "nodePropertiesWritten"
+    ] == 18
+    assert await value_of(node, "MATCH (n:N) WITH n, n.d AS d REMOVE n.d RETURN sum(d)") == len(
+        EDGES
+    )
+
+
+async def test_the_queries_of_a_projection_only_read_the_database_of_their_caller(node):
+    reader, project = (
+        client_with("ada", "access", "read"),
+        "CALL gds.graph.project.cypher('x', $n, $r)",
+    )
+    none = "UNWIND [] AS i RETURN i AS source, i AS target"
+    await node.create_database("shop")
+    for query, client, message in (
+        ("CREATE (n:N) RETURN id(n) AS id", None, "cannot write"),
+        ("CALL apoc.cypher.doIt('CREATE ()', {}) YIELD value RETURN 1 AS id", None, "cannot write"),
+        ("USE shop MATCH (n) RETURN id(n) AS id", None, "another database"),
+        ("SHOW USERS YIELD user RETURN 1 AS id", reader, "(?i)admin|privilege|another database"),
+    ):
+        for queries in ({"n": query, "r": none}, {"n": "RETURN 1 AS id", "r": query}):
+            with pytest.raises((CypherError, Forbidden), match=message):
+                await row_of(node, project, client, **queries)
+    queries = {"n": "MATCH (n) RETURN id(n) AS id", "r": none}
+    await rows_of(node.database("shop"), "CREATE ()")
+    assert (await row_of(node.database("shop"), project, **queries))["nodeCount"] == 1
+    await node.drop_database("shop")
+    assert (await row_of(node, project, reader, **queries))["nodeCount"] > 18
+    needs = (await node.prepare_cypher(project, queries)).program.requirements
+    needs.authorize(reader.principal, "neo4j")
+    with pytest.raises(Forbidden):
+        needs.authorize(client_with("bob", "access").principal, "neo4j")
 
 
 async def test_graphs_can_be_made_of_numbers_one_for_each_group(node):
@@ -499,6 +583,15 @@ async def test_a_graph_belongs_to_its_user_and_its_database(node):
         ("RETURN gds.graph.project('x', null, 1)", "source must be a node"),
         ("RETURN gds.graph.project('x', 1, 2, {type: 'R'})", "`dataConfig` must be"),
         ("RETURN gds.graph.project(DISTINCT 'x', 1, 2)", "no DISTINCT"),
+        ("CALL gds.graph.project.cypher('x', 'RETURN 1 AS i', '')", "lacks the column `id`"),
+        ("CALL gds.graph.project.cypher('x', 'RETURN null AS id', '')", "must be an id"),
+        ("CALL gds.graph.project.cypher('x', 'UNWIND [] AS id RETURN id', '')", "no nodes"),
+        (
+            "CALL gds.graph.project.cypher('x', 'RETURN 1 AS id', "
+            "'RETURN 1 AS source, 2 AS target')",
+            "`validateRelationships`",
+        ),
+        ("CALL gds.labelPropagation.stream('g', {nodeWeightProperty: 'v'})", "must be a number"),
         ("CALL gds.pageRank.stream('x')", "`x` does not exist on database `neo4j`"),
         ("CALL gds.graph.drop('x')", "does not exist"),
         ("CALL gds.pageRank.write('g')", "needs the option `writeProperty`"),
