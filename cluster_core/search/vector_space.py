@@ -33,6 +33,8 @@ _SEARCH_WIDTH_MAX: Final = 4_096
 _SPARE_CANDIDATES: Final = 10
 _GRAPH_FROM_US: Final = 300
 """A space gets a graph once an exact search takes longer than this."""
+_SCATTERED_COST: Final = 4
+"""Scoring a vector takes this many times as long if it must be gathered from the matrix."""
 _STEPS_AT_A_TIME: Final = 25
 _BUSY_US: Final = 5_000
 _FREE: Final = np.iinfo(np.int64).max
@@ -166,7 +168,8 @@ class VectorSpace:
             return None
         visible = min(int(np.count_nonzero(is_visible)), len(self))
         width, wanted = _width(limit) * len(self) // max(visible, 1), 2 * limit + _SPARE_CANDIDATES
-        while self._is_faster(graph, width, visible - len(pending)):
+        exact_count = min(_SCATTERED_COST * visible, len(self)) - len(pending)
+        while self._is_faster(graph, width, exact_count):
             spend(graph.cost(width))
             found = self._members(graph.nearest(vector, width), wanted, is_visible)
             if found is not None:
