@@ -74,6 +74,8 @@ DEFINITIONS = (
     f"CONSTRAINT {KNOWS} REQUIRE (r.since, r.id) IS UNIQUE",
 )
 """With the two lookup indexes of a new database, these are all kinds of Neo4j Community 5."""
+FILTERED = "VECTOR INDEX FOR (n:Person|Value) ON n.taste WITH [n.name, n.id]"
+"""Only Cypher 25 has it."""
 QUESTIONS = (
     "SHOW INDEXES YIELD name, state, type, entityType, labelsOrTypes, properties, owningConstraint",
     "SHOW CONSTRAINTS YIELD name, type, entityType, labelsOrTypes, properties",
@@ -105,7 +107,7 @@ def source(request, tmp_path_factory):
         with GraphDatabase.driver(server.url, auth=("neo4j", PASSWORD)) as driver:
             driver.execute_query(STORE_VALUES)
             driver.execute_query(GRAPH, bytes=bytes(range(256)), long="é" * 200_000)
-            for definition in DEFINITIONS:
+            for definition in (*DEFINITIONS, FILTERED) if request.param == NEWEST else DEFINITIONS:
                 driver.execute_query(f"CREATE {definition}")
             driver.execute_query("CALL db.awaitIndexes()")
             yield f"neo4j://{server.address}", driver

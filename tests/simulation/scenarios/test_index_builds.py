@@ -133,6 +133,7 @@ KINDS = (
     "CREATE POINT INDEX FOR (n:K) ON (n.b)",
     "CREATE LOOKUP INDEX FOR (n) ON EACH labels(n)",
     "CREATE VECTOR INDEX FOR (n:K) ON n.v OPTIONS {indexConfig: {`vector.dimensions`: 1}}",
+    "CREATE VECTOR INDEX FOR (n:K|L) ON n.v WITH [n.b, n.a]",
     "CREATE FULLTEXT INDEX words FOR ()-[r:K|L]-() ON EACH [r.text, r.b]",
     "CREATE CONSTRAINT FOR (n:K) REQUIRE (n.c, n.a) IS UNIQUE",
 )
