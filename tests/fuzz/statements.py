@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
-from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature
+from cluster_core.cypher.functions import AGGREGATES, ALIASES, FUNCTIONS, Signature, namespaces
 from cluster_core.cypher.values import Kind
 
 __all__ = ["PARAMETERS", "garbled", "statement"]
@@ -25,6 +26,14 @@ _LITERALS: Final = {
     Kind.DURATION: ("duration('P1M-1D')",),
     Kind.POINT: ("point({x: 1e308, y: 0})", "point({longitude: 180, latitude: -90, height: 1})"),
 }
+_ADDED: Final = {
+    *ALIASES,
+    *(function.name for function in namespaces.TABLE),
+    *("cardinality", "format", "sinh", "cosh", "tanh", "coth"),
+}
+"""The functions that only Cypher 25 has."""
+_EXTENDED: Final = {"replace", "date", "time", "localtime", "datetime", "localdatetime", "duration"}
+"""The functions whose last argument only Cypher 25 has."""
 _AMOUNTS: Final = (*"0011223", "$n", "$z", "9223372036854775807")
 _COMPARISONS: Final = ("=", "<>", "<", ">=", "STARTS WITH", "CONTAINS", "=~")
 _PIECES: Final = (
@@ -34,8 +43,8 @@ _PIECES: Final = (
 )
 
 
-def statement(chance: random.Random) -> str:
-    text = _Writer(chance, {}).query(2)
+def statement(chance: random.Random, *, cypher_25: bool = False) -> str:
+    text = _Writer(chance, {}, cypher_25).query(2)
     return chance.choices(("", "EXPLAIN ", "PROFILE "), (18, 1, 1))[0] + text
 
 
@@ -51,8 +60,17 @@ def _gives(function: Signature, kind: Kind) -> bool:
     return function.gives in kind or kind in function.gives
 
 
+def _of_cypher_5(signatures: list[Signature]) -> list[Signature]:
+    return [
+        replace(it, takes=it.takes[:-1], optional=it.optional - 1) if it.name in _EXTENDED else it
+        for it in signatures
+        if it.name not in _ADDED
+    ]
+
+
 class _Writer:
-    def __init__(self, chance: random.Random, scope: dict[str, Kind]) -> None:
+    def __init__(self, chance: random.Random, scope: dict[str, Kind], cypher_25: bool) -> None:
+        self.cypher_25 = cypher_25
         self.chance = chance
         self.scope = dict(scope)
 
@@ -76,7 +94,7 @@ class _Writer:
         return self.chance.choice(names) if names else ""
 
     def _inner(self) -> _Writer:
-        return _Writer(self.chance, self.scope)
+        return _Writer(self.chance, self.scope, self.cypher_25)
 
     # Clauses
 
@@ -241,7 +259,7 @@ class _Writer:
     def _call(
         self, signatures: list[Signature], part: Callable[[Kind], str], before: str = ""
     ) -> str:
-        one = self.chance.choice(signatures)
+        one = self.chance.choice(signatures if self.cypher_25 else _of_cypher_5(signatures))
         count = len(one.takes) - self.chance.randint(0, one.optional)
         return f"{one.name}({before}{', '.join(map(part, one.takes[:count]))})"
 

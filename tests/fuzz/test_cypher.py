@@ -35,7 +35,7 @@ async def test_any_statement_is_answered_or_refused() -> None:
         async def run(chance: random.Random) -> None:
             await _fill(cluster, graph_by_chance(chance))
             for _ in range(STATEMENTS):
-                text = statement(chance)
+                text = statement(chance, cypher_25=True)
                 text = garbled(chance, text) if chance.random() < 0.2 else text
                 body = {"statement": text, "parameters": PARAMETERS, "timeout_ms": 500}
                 answer = await client.post(f"http://{address}/v1/cypher", json=body, timeout=15)

@@ -16,12 +16,14 @@ from cluster_core.cypher.functions import (
     gds,
     lists,
     load_csv,
+    namespaces,
     numbers,
     points,
     similarity,
     strings,
     times,
 )
+from cluster_core.cypher.functions.aliases import ALIASES, aliased
 from cluster_core.cypher.functions.signatures import (
     Accumulator,
     Aggregate,
@@ -32,6 +34,7 @@ from cluster_core.cypher.functions.signatures import (
 
 __all__ = [
     "AGGREGATES",
+    "ALIASES",
     "FUNCTIONS",
     "Accumulator",
     "Aggregate",
@@ -46,4 +49,7 @@ FUNCTIONS: Final[dict[str, Function]] = {
     for function in subject.TABLE
 }
 FUNCTIONS.update((it.name.lower(), it) for it in (*similarity.TABLE, *apoc.TABLE, *gds.TABLE))
+FUNCTIONS.update((it.name.lower(), it) for it in namespaces.TABLE)
+FUNCTIONS.update(aliased(FUNCTIONS))
 AGGREGATES: Final[dict[str, Aggregate]] = {each.name.lower(): each for each in aggregates.TABLE}
+AGGREGATES.update(aliased(AGGREGATES))

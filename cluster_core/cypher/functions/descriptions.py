@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.cypher.functions.aliases import ALIASES
 from cluster_core.cypher.functions.signatures import Signature
 
 __all__ = ["described"]
@@ -34,6 +35,7 @@ _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
         "length": "Counts the relationships of a path.",
         "size": "Counts the items of a list, or the characters of a string.",
         "char_length character_length": "Counts the characters of a string.",
+        "cardinality": "Counts the items of a list, the keys of a map, or the elements of a path.",
         "head": "Returns the first item.",
         "last": "Returns the last item.",
         "coalesce": "Returns the first argument that is not null.",
@@ -55,6 +57,14 @@ _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
         "range": "Returns the integers from the first to the last, in steps.",
         "reverse": "Reverses a list or a string.",
         "tail": "Returns all items but the first.",
+        "coll.distinct": "Keeps the first of equal items.",
+        "coll.flatten": "Replaces inner lists by their items, down to a depth.",
+        "coll.indexOf": "Finds the first equal item, or returns -1.",
+        "coll.insert": "Adds an item before a position.",
+        "coll.remove": "Drops the item at a position.",
+        "coll.min": "Returns the item that sorts first.",
+        "coll.max": "Returns the item that sorts last.",
+        "coll.sort": "Sorts the items as ORDER BY does.",
         **{f"to{it}List": f"Converts each item to {it.upper()}, or null." for it in _CONVERTED},
     },
     "String": {
@@ -66,7 +76,10 @@ _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
         "left": "Returns the first characters.",
         "right": "Returns the last characters.",
         "substring": "Returns the characters from a position on.",
-        "replace": "Replaces each occurrence of a substring.",
+        "replace": "Replaces each occurrence of a substring, or only the first few.",
+        "string.indexOf": "Finds a substring, or returns -1.",
+        "string.join": "Joins strings with a delimiter, and skips nulls.",
+        "string.regexReplace": "Replaces each match of a regular expression.",
         "split": "Splits a string at delimiters.",
         "normalize": "Converts a string to a Unicode normal form.",
     },
@@ -88,6 +101,7 @@ _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
     },
     "Trigonometric": {
         "sin cos tan cot haversin": "Applies this trigonometric function to radians.",
+        "sinh cosh tanh coth": "Applies this hyperbolic function.",
         "asin acos atan": "Inverts a trigonometric function, and returns radians.",
         "atan2": "Returns the angle of the coordinates y and x, in radians.",
         "degrees": "Converts radians to degrees.",
@@ -105,6 +119,7 @@ _BY_CATEGORY: Final[dict[str, dict[str, str]]] = {
         "datetime.fromEpoch": "Builds a datetime from seconds and nanoseconds since 1970.",
         "datetime.fromEpochMillis": "Builds a datetime from milliseconds since 1970.",
         "duration": "Builds a duration from text or components.",
+        "format": "Writes a temporal value in ISO 8601, or by a pattern.",
         "duration.between": "Returns the duration between two instants.",
         "duration.inMonths": "Returns the whole months between two instants.",
         "duration.inDays": "Returns the whole days between two instants.",
@@ -131,4 +146,5 @@ _BY_NAME: Final = {
 
 def described(function: Signature) -> tuple[str, str]:
     """Return the category and the description. A library's function has no category."""
-    return _BY_NAME.get(function.name.lower(), ("", function.description))
+    name = function.name.lower()
+    return _BY_NAME.get(ALIASES.get(name, name), ("", function.description))

@@ -11,7 +11,7 @@ from cluster_core.cypher.comparison import equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.sizes import ITEM_BYTES, require_room
-from cluster_core.cypher.values import Datum, Kind
+from cluster_core.cypher.values import Datum, Kind, Path
 
 __all__ = ["TABLE", "integers"]
 
@@ -42,6 +42,10 @@ def _coalesce(*values: Datum) -> Datum:
     return None
 
 
+def _cardinality(value: list[Datum] | dict[str, Datum] | Path) -> int:
+    return 2 * len(value.relationships) + 1 if isinstance(value, Path) else len(value)
+
+
 class _OfItems(Function):
     """A function for which a value that turns out not to be a list is a list of itself."""
 
@@ -57,6 +61,7 @@ _SEQUENCE: Final = Kind.LIST | Kind.STRING
 
 TABLE: Final = (
     Function("size", (_SEQUENCE | Kind.BYTES,), Kind.INTEGER, body=len),
+    Function("cardinality", (Kind.LIST | Kind.MAP | Kind.PATH,), Kind.INTEGER, body=_cardinality),
     Function("isEmpty", (_SEQUENCE | Kind.MAP,), Kind.BOOLEAN, body=lambda it: not it),
     Function("reverse", (_SEQUENCE,), _SEQUENCE, body=lambda it: it[::-1]),
     Function("head", (Kind.LIST,), Kind.ANY, body=lambda items: items[0] if items else None),

@@ -37,6 +37,13 @@ def _whole(name: str, rounded: Callable[[float], int]) -> Function:
     return _real(name, lambda number: math.copysign(rounded(number), number))
 
 
+def _cosh(number: float) -> float:
+    try:
+        return math.cosh(number)
+    except OverflowError:
+        return math.inf
+
+
 def _round(number: float, precision: float = 0, mode: str | None = None) -> float:
     """Round the decimal representation, so 1.005 becomes 1.01.
 
@@ -72,6 +79,10 @@ TABLE: Final = (
     ),
     *(_real(name, getattr(math, name)) for name in ("sin", "cos", "tan", "asin", "acos", "atan")),
     _real("cot", lambda angle: divide(1.0, math.tan(angle))),
+    _real("sinh", math.sinh),
+    _real("cosh", _cosh),
+    _real("tanh", math.tanh),
+    _real("coth", lambda number: 1 / math.tanh(number) if number else math.nan),
     _real("haversin", lambda angle: (1 - math.cos(angle)) / 2),
     Function("atan2", (_N, _N), Kind.FLOAT, body=math.atan2),
     Function("e", (), Kind.FLOAT, body=lambda: math.e),

@@ -27,7 +27,7 @@ WHITE_SPACE: Final = (
 
 def _natural(number: int) -> int:
     if number < 0:
-        raise argument_error("a position or a length cannot be negative", "NumberOutOfRange")
+        raise argument_error("a position, length or limit cannot be negative", "NumberOutOfRange")
     return number
 
 
@@ -46,11 +46,11 @@ def _right(text: str, length: int) -> str:
     return text[max(len(text) - _natural(length), 0) :]
 
 
-def _replace(text: str, old: str, new: str) -> str:
-    count = text.count(old)
+def _replace(text: str, old: str, new: str, limit: int | None = None) -> str:
+    count = text.count(old) if limit is None else min(text.count(old), _natural(limit))
     width = max(character_bytes(text), character_bytes(new) if count else 1)
     require_room((len(text) + count * (len(new) - len(old))) * width)
-    return text.replace(old, new)
+    return text.replace(old, new, count)
 
 
 def _split(text: str, by: str | list[Datum]) -> list[str] | None:
@@ -105,7 +105,7 @@ TABLE: Final = (
     Function("left", (_S, Kind.INTEGER), _S, body=lambda text, length: _substring(text, 0, length)),
     Function("right", (_S, Kind.INTEGER), _S, body=_right),
     Function("substring", (_S, Kind.INTEGER, Kind.INTEGER), _S, optional=1, body=_substring),
-    Function("replace", (_S, _S, _S), _S, body=_replace),
+    Function("replace", (_S, _S, _S, Kind.INTEGER), _S, optional=1, body=_replace),
     Function("split", (_S, _S | Kind.LIST), Kind.LIST, body=_split),
     Function("randomUUID", (), _S, body=random_uuid, needs_context=True, random=True),
 )

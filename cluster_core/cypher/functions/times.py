@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
-from cluster_core.cypher.functions.signatures import Function, FunctionContext
-from cluster_core.cypher.temporal import arithmetic, constructors
+from cluster_core.cypher.functions.signatures import Function, FunctionContext, Meter
+from cluster_core.cypher.temporal import arithmetic, constructors, formats
 from cluster_core.cypher.values import KINDS, Datum, Kind
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Duration, Instant, from_text, zoned
 from cluster_core.graph.model.temporal.types import SECOND_NS
@@ -41,20 +42,22 @@ def _function(
     )
 
 
-def _parsed(name: str, text: str) -> Datum:
+def _parsed(name: str, text: Datum, pattern: str | None) -> Datum:
+    if type(text) is not str:
+        raise type_error(f"{name}() takes a pattern only with a string")
     try:
-        return from_text(name, text)
+        return from_text(name, text) if pattern is None else formats.parsed(name, text, pattern)
     except ValueError as error:
         raise CypherError("SyntaxError", "InvalidArgumentValue", f"{name}(): {error}") from None
 
 
 def _of_instants(name: str) -> Iterator[Function]:
-    def make(context: FunctionContext, source: Datum = None) -> Datum:
+    def make(context: FunctionContext, source: Datum = None, pattern: str | None = None) -> Datum:
         now_ns = context.now_ms * _MILLISECOND_NS
         if source is None:
             return constructors.now(name, now_ns)
-        if type(source) is str:
-            return _parsed(name, source)
+        if type(source) is str or pattern is not None:
+            return _parsed(name, source, pattern)
         return (constructors.from_map if type(source) is dict else constructors.converted)(
             name, source, now_ns
         )
@@ -72,7 +75,7 @@ def _of_instants(name: str) -> Iterator[Function]:
 
     gives = KINDS[TEMPORAL_TYPES[name]]
     sources = Kind.STRING | Kind.MAP | Kind.INSTANT
-    yield _function(name, (sources,), gives, make, optional=1, needs_context=True)
+    yield _function(name, (sources, Kind.STRING), gives, make, optional=2, needs_context=True)
     for clock in ("transaction", "statement", "realtime"):
         yield _function(
             f"{name}.{clock}", (Kind.STRING,), gives, now, optional=1, needs_context=True
@@ -83,14 +86,20 @@ def _of_instants(name: str) -> Iterator[Function]:
     )
 
 
-def _duration(source: Datum) -> Datum:
-    if type(source) is Duration:
-        return source
-    return (
-        _parsed("duration", source)
-        if type(source) is str
-        else constructors.duration_from_map(source)
-    )
+def _duration(source: Datum, pattern: str | None = None) -> Datum:
+    if type(source) is str or pattern is not None:
+        return _parsed("duration", source, pattern)
+    return source if type(source) is Duration else constructors.duration_from_map(source)
+
+
+def _format(meter: Meter, value: Instant | Duration, pattern: str | None = None) -> str:
+    if pattern is None:
+        return text_of(value)
+    meter.charge(len(pattern))
+    try:
+        return formats.formatted(value, pattern)
+    except ValueError as error:
+        raise argument_error(f"format(): {error}") from None
 
 
 _TWO: Final = (Kind.INSTANT, Kind.INSTANT)
@@ -109,7 +118,14 @@ TABLE: Final = (
         Kind.DATETIME,
         lambda millis: zoned(millis * _MILLISECOND_NS, 0),
     ),
-    _function("duration", (Kind.STRING | Kind.MAP | Kind.DURATION,), Kind.DURATION, _duration),
+    _function(
+        "duration",
+        (Kind.STRING | Kind.MAP | Kind.DURATION, Kind.STRING),
+        Kind.DURATION,
+        _duration,
+        optional=1,
+    ),
+    Function("format", (Kind.TEMPORAL, Kind.STRING), Kind.STRING, 1, body=_format, is_metered=True),
     _function("duration.between", _TWO, Kind.DURATION, arithmetic.between),
     _function("duration.inMonths", _TWO, Kind.DURATION, arithmetic.in_months),
     _function("duration.inDays", _TWO, Kind.DURATION, arithmetic.in_days),

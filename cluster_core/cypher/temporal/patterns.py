@@ -2,8 +2,9 @@
 
 A pattern has the syntax of ``DateTimeFormatter``, or as a *legacy* pattern that of
 ``SimpleDateFormat``, which parses leniently: it ignores text after the date, and carries a field
-that is out of range into the next. Names are English, and weeks are those of ISO 8601. The parser
-never backtracks, so its time is linear. Invalid input raises ValueError.
+that is out of range into the next. Names are English. APOC's weeks are those of ISO 8601; in a
+*built-in* pattern, that of ``format()`` or a constructor, they start on Sunday, as in Neo4j. The
+parser never backtracks, so its time is linear. Invalid input raises ValueError.
 
 >>> from cluster_core.cypher.temporal.components import Parts
 >>> pattern_of("EEE, d MMM yyyy").format(Parts(days=0))
@@ -15,7 +16,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
@@ -24,7 +25,7 @@ from cluster_core.graph.model.temporal import days as calendar
 from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS, Duration, offset_text
 from cluster_core.graph.model.temporal.zones import Zone, abbreviation, placed, zone_from_text
 
-__all__ = ["Fields", "Pattern", "format_duration", "pattern_of", "zone_of"]
+__all__ = ["Fields", "Pattern", "format_duration", "pattern_of", "tokens_of", "zone_of"]
 
 _CHARACTERS_MAX: Final = 200
 _TOKEN: Final = re.compile(r"([A-Za-z])\1*|'(?:[^']|'')*'|.", re.DOTALL)
@@ -32,6 +33,18 @@ _LETTERS: Final = "GyuYQqMLwDdEeaHkKhmsSnAVzXxZ"
 _LEGACY_LETTERS: Final = "GyYMLwDdEuaHkKhmsSzXZ"
 _NAMED_LETTERS: Final = _LETTERS + "fR"
 """Named formats also have ``f``, a point and the fraction if there is one, and ``R``, a region."""
+_BUILT_IN_WIDTHS: Final = {
+    **dict.fromkeys("aWF", 1),
+    **dict.fromkeys("wdHkKhmsV", 2),
+    **dict.fromkeys("GQqDz", 3),
+    "O": 4,
+    **dict.fromkeys("MLEecXxZ", 5),
+    "S": 9,
+    **dict.fromkeys("yuYnNA", 19),
+}
+"""The letters of a built-in pattern, and how often each may be repeated."""
+_YEARS: Final = ("y", "u", "Y", "us_year")
+_ZONE_LETTERS: Final = "VRzXxZO"
 
 _MONTHS: Final = (
     *("January", "February", "March", "April", "May", "June", "July", "August"),
@@ -67,6 +80,7 @@ _PREFIXED_OFFSET: Final = re.compile(r"(?:GMT|UTC)([+-])(\d\d?)(:?\d\d)?", re.AS
 _OFFSET: Final = r"[+-]\d\d(?::?\d\d){0,2}"
 _OFFSET_TEXT: Final = re.compile(rf"Z|(?:GMT|UTC)?{_OFFSET}|GMT|UTC", re.ASCII)
 _ZONE_TEXT: Final = re.compile(rf"(?:GMT|UTC)?{_OFFSET}|[A-Za-z][\w/+-]{{0,40}}", re.ASCII)
+_GMT_TEXT: Final = re.compile(r"GMT(?:[+-]\d\d?(?::\d\d)?)?", re.ASCII)
 _FRACTION_TEXT: Final = re.compile(r"(?:\.(\d{1,9}))?", re.ASCII)
 
 _OF_DAYS: Final[dict[str, Callable[[int], int]]] = {
@@ -80,6 +94,12 @@ _OF_DAYS: Final[dict[str, Callable[[int], int]]] = {
     "D": lambda days: days - calendar.days_of(calendar.civil(days)[0]) + 1,
     "d": lambda days: calendar.civil(days)[2],
     "e": lambda days: calendar.week_date(days)[2],
+    "F": lambda days: (calendar.civil(days)[2] + 6) // 7,
+    # In the USA a week starts on Sunday, and belongs to the year of its Saturday.
+    "c": lambda days: (days + 4) % 7 + 1,
+    "us_year": lambda days: calendar.civil(_saturday(days))[0],
+    "us_week": lambda days: (_OF_DAYS["D"](_saturday(days)) + 6) // 7,
+    "W": lambda days: (calendar.civil(days)[2] + _saturday(days) - days + 6) // 7,
 }
 _OF_NANOS: Final[dict[str, Callable[[int], int]]] = {
     "a": lambda nanos: nanos // (DAY_NS // 2),
@@ -90,6 +110,7 @@ _OF_NANOS: Final[dict[str, Callable[[int], int]]] = {
     "m": lambda nanos: nanos // UNIT_NS["minute"] % 60,
     "s": lambda nanos: nanos // SECOND_NS % 60,
     "A": lambda nanos: nanos // UNIT_NS["millisecond"],
+    "N": lambda nanos: nanos,
     "millis": lambda nanos: nanos % SECOND_NS // UNIT_NS["millisecond"],
     **dict.fromkeys("nSf", lambda nanos: nanos % SECOND_NS),
 }
@@ -116,7 +137,13 @@ _RANGES: Final = {
     "d": (1, 31),
     "n": (0, SECOND_NS - 1),
     "A": (0, DAY_NS // 10**6 - 1),
+    "N": (0, DAY_NS - 1),
 }
+
+
+def _saturday(days: int) -> int:
+    """Return the first Saturday from this day on."""
+    return days + (2 - days) % 7
 
 
 class _Missing(ValueError):
@@ -140,7 +167,7 @@ class _Field(NamedTuple):
 
     @property
     def is_number(self) -> bool:
-        return self.names is None and self.letter not in "fVRzXxZ"
+        return self.names is None and self.letter not in f"f{_ZONE_LETTERS}"
 
 
 _Item: TypeAlias = "str | _Field | tuple[_Item, ...]"
@@ -155,6 +182,8 @@ class Fields:
     """The values by their pattern letter."""
     zone: Zone | None = None
     offset_s: int | None = None
+    zone_name: str = ""
+    """The zone as the text has it."""
 
     def parts(self) -> Parts:
         """Return the date and the time, each if its fields are complete."""
@@ -170,6 +199,17 @@ class Fields:
         if offset_s is None and zone is not None and days is not None and nanos is not None:
             offset_s = placed(days, nanos, zone).offset_s
         return Parts(days, nanos, zone, offset_s)
+
+    def checked_parts(self) -> Parts:
+        """Like :meth:`parts`, but a redundant field, such as the weekday, must be right."""
+        numbers = self.numbers
+        numbers |= {it: last for it, last in (("h", 12), ("k", 24)) if numbers.get(it) == 0}
+        parts, days = self.parts(), self._days()
+        for letter in numbers.keys() - {"d"}:  # the 31st stands for the last day of any month
+            read, source = (_OF_DAYS, days) if letter != "a" else (_OF_NANOS, parts.nanos)
+            if letter in read and source is not None and read[letter](source) != numbers[letter]:
+                raise ValueError("the fields of the text contradict each other")
+        return parts
 
     def lenient_epoch_ns(self, default_zone: Zone) -> int:
         """Return the instant. Missing fields are those of 1970-01-01T00:00."""
@@ -198,10 +238,16 @@ class Fields:
             return calendar.days_of_ordinal_date(year, numbers["D"])
         if {"Y", "w", "e"} <= numbers.keys():
             return calendar.days_of_week_date(numbers["Y"], numbers["w"], numbers["e"])
+        if {"us_year", "us_week"} <= numbers.keys() and numbers.keys() & {"c", "e"}:
+            weekday = numbers["c"] if "c" in numbers else numbers["e"] % 7 + 1
+            first = _saturday(calendar.days_of(numbers["us_year"]))
+            return first + 7 * numbers["us_week"] + weekday - 14
         return None
 
     def _nanos(self) -> int | None:
         numbers = self.numbers
+        if "N" in numbers:
+            return numbers["N"]
         if "A" in numbers:
             return numbers["A"] * UNIT_NS["millisecond"]
         if "H" in numbers or "k" in numbers:
@@ -219,34 +265,47 @@ class Fields:
 class Pattern:
     items: tuple[_Item, ...]
     is_legacy: bool
+    is_built_in: bool
 
     def format(self, parts: Parts) -> str:
         return "".join(_formatted(self.items, parts))
 
     def parse(self, text: str, first_year: int = 2000) -> Fields:
         """Read the fields. A year of two digits is one of the hundred from ``first_year``."""
-        parser = _Parser(text, self.is_legacy, first_year)
+        parser = _Parser(text, self, first_year)
         parser.read(self.items)
         if parser.position < len(text) and not self.is_legacy:
             raise parser.mismatch()
         return parser.fields
 
 
-@lru_cache(maxsize=256)
-def pattern_of(text: str, *, legacy: bool = False, named: bool = False) -> Pattern:
-    """Compile a pattern. That of a ``named`` format may use two more letters."""
-    if len(text) > _CHARACTERS_MAX:
+def tokens_of(pattern: str) -> list[str]:
+    """Split a pattern into runs of one letter, texts in quotes, and other single characters."""
+    if len(pattern) > _CHARACTERS_MAX:
         raise ValueError(f"a date pattern may have at most {_CHARACTERS_MAX} characters")
+    tokens = [match[0] for match in _TOKEN.finditer(pattern)]
+    if "'" in tokens:
+        raise ValueError("the pattern has an unmatched '")
+    return tokens
+
+
+@lru_cache(maxsize=256)
+def pattern_of(
+    text: str, *, legacy: bool = False, named: bool = False, built_in: bool = False
+) -> Pattern:
+    """Compile a pattern. That of a ``named`` format may use two more letters."""
     letters = _LEGACY_LETTERS if legacy else _NAMED_LETTERS if named else _LETTERS
+    letters = "".join(_BUILT_IN_WIDTHS) if built_in else letters
     sections: list[list[_Item]] = [[]]
-    for match in _TOKEN.finditer(text):
-        token, letter = match[0], match[1]
+    for token in tokens_of(text):
+        letter = token[0] if token.isascii() and token.isalpha() else None
         if letter is not None and letter not in letters:
             raise ValueError(f"the pattern letter {letter!r} is not supported; use {letters}")
-        if token == "'" or (token == "]" and len(sections) == 1 and not legacy):
-            raise ValueError(f"the pattern has an unmatched {token}")
+        if token == "]" and len(sections) == 1 and not legacy:
+            raise ValueError("the pattern has an unmatched ]")
         if letter is not None:
-            sections[-1].append(_field(letter, len(token), legacy))
+            field = _built_in_field(token) if built_in else _field(letter, len(token), legacy)
+            sections[-1].append(field)
         elif token == "[" and not legacy:
             sections.append([])
         elif token == "]" and not legacy:
@@ -257,7 +316,16 @@ def pattern_of(text: str, *, legacy: bool = False, named: bool = False) -> Patte
     while len(sections) > 1:  # the end of the pattern closes its sections
         sections[-2].append(tuple(sections[-1]))
         sections.pop()
-    return Pattern(tuple(sections[0]), legacy)
+    return Pattern(tuple(sections[0]), legacy, built_in)
+
+
+def _built_in_field(token: str) -> _Field:
+    letter, width = token[0], len(token)
+    if width > (most := _BUILT_IN_WIDTHS[letter]):
+        raise ValueError(f"{token!r} is not supported in a pattern; the longest is {letter * most}")
+    if letter in "ec":
+        return _Field("c" if width < 3 else "e", width)
+    return _field({"Y": "us_year", "w": "us_week"}.get(letter, letter), width, legacy=False)
 
 
 def _field(letter: str, width: int, legacy: bool) -> _Field:
@@ -274,7 +342,7 @@ def _formatted(items: tuple[_Item, ...], parts: Parts) -> Iterator[str]:
         if isinstance(item, str):
             yield item
         elif isinstance(item, _Field):
-            yield _zone_text(item, parts) if item.letter in "VRzXxZ" else _field_text(item, parts)
+            yield (_zone_text if item.letter in _ZONE_LETTERS else _field_text)(item, parts)
         else:
             with suppress(_Missing):
                 yield "".join(_formatted(item, parts))
@@ -292,7 +360,7 @@ def _field_text(field: _Field, parts: Parts) -> str:
         return f"{number:09}"[:width]
     if letter == "f":
         return f".{number:09}".rstrip("0") if number else ""
-    if letter in "yuY" and width == 2:
+    if letter in _YEARS and width == 2:
         return f"{abs(number) % 100:02}"
     sign = "-" if number < 0 else "+" if letter == "u" and 4 <= width < len(str(number)) else ""
     return f"{sign}{abs(number):0{width}}"
@@ -310,15 +378,19 @@ def _zone_text(field: _Field, parts: Parts) -> str:
     if letter in "Vz" or (letter, width) == ("Z", 5) or (letter == "X" and not offset_s):
         return offset_text(offset_s)
     text = offset_text(offset_s) if offset_s else "+00:00"
+    if letter == "O" or (letter, width) == ("Z", 4):
+        text = text if width == 4 else f"{text[0]}{int(text[1:3])}{text[3:]}".removesuffix(":00")
+        return f"GMT{text if offset_s else ''}"
     if letter == "Z":
-        return f"GMT{text if offset_s else ''}" if width == 4 else text[:6].replace(":", "")
+        return text[:6].replace(":", "")
     text = text if width > 3 else text[:6].removesuffix(":00" if width == 1 else "")
     return text if width in (3, 5) else text.replace(":", "")
 
 
 class _Parser:
-    def __init__(self, text: str, is_legacy: bool, first_year: int) -> None:
-        self._text, self._is_legacy, self._first_year = text, is_legacy, first_year
+    def __init__(self, text: str, pattern: Pattern, first_year: int) -> None:
+        self._text, self._first_year = text, first_year
+        self._is_legacy, self._is_built_in = pattern.is_legacy, pattern.is_built_in
         self.position = 0
         self.fields = Fields({})
 
@@ -326,19 +398,19 @@ class _Parser:
         return _Missing(f"{self._text[:80]!r} does not match the pattern at index {self.position}")
 
     def read(self, items: tuple[_Item, ...]) -> None:
-        for item, following in zip(items, (*items[1:], ""), strict=False):
+        for index, item in enumerate(items, 1):
             if isinstance(item, str):
                 if not self._text.startswith(item, self.position):
                     raise self.mismatch()
                 self.position += len(item)
             elif isinstance(item, _Field):
-                self._field(item, isinstance(following, _Field) and following.is_number)
+                self._field(item, _leading_digits(items[index:]))
             else:
                 self._optional(item)
 
     def _optional(self, items: tuple[_Item, ...]) -> None:
         position, fields = self.position, self.fields
-        self.fields = Fields(dict(fields.numbers), fields.zone, fields.offset_s)
+        self.fields = replace(fields, numbers=dict(fields.numbers))
         try:
             self.read(items)
         except _Missing:
@@ -350,14 +422,16 @@ class _Parser:
         self.position = match.end()
         return match
 
-    def _field(self, field: _Field, is_adjacent: bool) -> None:
+    def _field(self, field: _Field, reserved: int) -> None:
         letter, fields = field.letter, self.fields
         if letter in "XxZ" and not (letter == "Z" and self._is_legacy):
             offset = _fixed_zone_of(self._take(_OFFSET_TEXT)[0])
             assert isinstance(offset, int)
             fields.offset_s = offset
+        elif letter == "O":
+            fields.zone = _fixed_zone_of(self._take(_GMT_TEXT)[0])
         elif letter in "VRzZ":
-            name = self._take(_ZONE_TEXT)[0]
+            name = fields.zone_name = self._take(_ZONE_TEXT)[0]
             fields.zone = zone_from_text(name) if letter == "R" else _fixed_zone_of(name)
         elif letter == "f":
             fields.numbers["n"] = int((self._take(_FRACTION_TEXT)[1] or "").ljust(9, "0"))
@@ -366,10 +440,10 @@ class _Parser:
         elif field.names is not None:
             fields.numbers[letter] = self._name(field)
         else:
-            fields.numbers[letter] = self._number(field, is_adjacent)
+            fields.numbers[letter] = self._number(field, reserved)
 
-    def _digits(self, least: int, most: int, sign: str = "") -> str:
-        return self._take(re.compile(f"{sign}[0-9]{{{least},{most}}}"))[0]
+    def _digits(self, least: int, most: int, sign: str = "", reserved: int = 0) -> str:
+        return self._take(re.compile(f"{sign}[0-9]{{{least},{most}}}(?=[0-9]{{{reserved}}})"))[0]
 
     def _name(self, field: _Field) -> int:
         for width in (4, 3) if self._is_legacy else (field.width,):
@@ -379,17 +453,29 @@ class _Parser:
                     return number
         raise self.mismatch()
 
-    def _number(self, field: _Field, is_adjacent: bool) -> int:
+    def _number(self, field: _Field, reserved: int) -> int:
+        """In a built-in pattern, such as ``Hmm``, a number takes all but the reserved digits."""
         letter, width = field
-        is_year = letter in "yuY"
+        is_year, is_adjacent = letter in _YEARS, reserved and not self._is_built_in
         is_fixed = is_adjacent or (not self._is_legacy and width == 2 and letter != "D")
         least = 1 if self._is_legacy else width
-        most = width if is_fixed else max(width, 10)
-        digits = self._digits(least, most, "[+-]?" * is_year + " *" * self._is_legacy)
+        most = width if is_fixed else max(width, 14 if letter == "N" else 10)
+        sign = "[+-]?" * is_year + " *" * self._is_legacy
+        digits = self._digits(least, most, sign, reserved * self._is_built_in)
         number = int(digits.replace(" ", ""))
         if is_year and len(digits) == 2 and (width == 2 or (width == 1 and self._is_legacy)):
             return self._first_year + (number - self._first_year) % 100
         return number
+
+
+def _leading_digits(items: tuple[_Item, ...]) -> int:
+    """Return the fewest digits of the numbers that ``items`` start with."""
+    total = 0
+    for item in items:
+        if not (isinstance(item, _Field) and item.is_number):
+            break
+        total += item.width
+    return total
 
 
 def _fixed_zone_of(text: str) -> Zone:

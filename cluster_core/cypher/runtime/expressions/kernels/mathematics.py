@@ -23,6 +23,7 @@ __all__ = ["TABLE"]
 _TOTAL: Final = (
     *("exp", "log", "log10", "degrees", "radians", "haversin"),
     *("sin", "cos", "tan", "cot", "asin", "acos", "atan", "atan2"),
+    *("sinh", "cosh", "tanh", "coth"),
 )
 """Functions that give a float for any numbers, and so for the arbitrary data of a null too."""
 _CALLS_PER_WORK: Final = 3

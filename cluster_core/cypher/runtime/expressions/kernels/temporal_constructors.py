@@ -229,8 +229,8 @@ async def _from_map(kind: type, run: ExecutionContext, maps: Maps) -> Vector | N
     return _from_components(kind, [amounts[it] for it in names], maps.mask, offset_s=zone)
 
 
-def _duration(maps: Vector) -> Vector | None:
-    if type(maps) is not Maps or not (amounts := _amounts(_entries(maps))):
+def _duration(maps: Vector, *pattern: Vector) -> Vector | None:
+    if pattern or type(maps) is not Maps or not (amounts := _amounts(_entries(maps))):
         return None
     if len(amounts) < len(maps.entries) or not amounts.keys() <= _DURATION_UNITS.keys():
         return None
@@ -276,8 +276,10 @@ def _parsed(kind: type[Temporal], texts: TextBuffer) -> Vector:
     return values
 
 
-async def _constructed(kind: type, run: ExecutionContext, source: Vector) -> Vector | None:
-    if len(source) < ROWS_MIN:
+async def _constructed(
+    kind: type, run: ExecutionContext, source: Vector, *pattern: Vector
+) -> Vector | None:
+    if pattern or len(source) < ROWS_MIN:
         return None
     if type(source) is Maps:
         return await _from_map(kind, run, source)
@@ -294,7 +296,7 @@ TABLE: Final[Table] = {
             f"{kind.name}.truncate": partial(_truncated, kind)
             for kind in (Date, LocalTime, LocalDateTime, DateTime)
         },
-        "localtime": partial(_converted, LocalTime),
+        "localtime": lambda source, *pattern: None if pattern else _converted(LocalTime, source),
         "datetime.fromepoch": _from_seconds,
         "datetime.fromepochmillis": _from_millis,
         "duration": _duration,

@@ -203,9 +203,11 @@ async def _right(call: TextCall, vector: Vector, length: Vector) -> Vector:
     return await _sliced(call, vector, -count, TEXT_BYTES_MAX if count else 0)
 
 
-async def _replace(call: TextCall, vector: Vector, sought: Vector, given: Vector) -> Vector:
+async def _replace(
+    call: TextCall, vector: Vector, sought: Vector, given: Vector, *limit: Vector
+) -> Vector:
     old, new = _constant(sought).encode(), _constant(given).encode()
-    if not old or (growth := 1 + len(new) // len(old)) > _REPLACED_GROWTH_MAX:
+    if limit or not old or (growth := 1 + len(new) // len(old)) > _REPLACED_GROWTH_MAX:
         raise Declined
     compute = _making("replace_substring", pattern=old, replacement=new)
     return await call.mapped([vector], compute, growth=2 * growth)

@@ -1,0 +1,87 @@
+"""``coll.*`` and ``string.*``: the built-in successors of APOC's list and text functions.
+
+Unlike APOC, they return null for a null argument, and refuse an index that is out of range.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import chain
+from typing import Final
+
+from cluster_core.cypher.comparison import equal, sort_key
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions import apoc
+from cluster_core.cypher.functions.apoc.declaration import items_of
+from cluster_core.cypher.functions.signatures import Function
+from cluster_core.cypher.sizes import bounded, character_bytes, require_room
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+_APOC: Final = {function.name: function.body for function in apoc.TABLE}
+
+
+def _flatten(items: list[Datum], depth: int = 1) -> list[Datum]:
+    if depth < 0:
+        raise argument_error("the depth of coll.flatten() cannot be negative", "NumberOutOfRange")
+    if not depth:
+        return items
+    return [*chain(*(_flatten(it, depth - 1) if type(it) is list else (it,) for it in items))]
+
+
+def _index_of(items: list[Datum], value: Datum) -> int:
+    return next((index for index, item in enumerate(items) if equal(item, value)), -1)
+
+
+def _require_index(index: int, items: list[Datum], last: int) -> None:
+    if not 0 <= index <= last:
+        message = f"the index {index} is out of range for a list of {len(items)} item(s)"
+        raise argument_error(message, "NumberOutOfRange")
+
+
+def _insert(items: list[Datum] | None, index: int | None, value: Datum) -> list[Datum] | None:
+    if items is None or index is None:
+        return None
+    _require_index(index, items, len(items))
+    return bounded([*items[:index], value, *items[index:]])
+
+
+def _remove(items: list[Datum], index: int) -> list[Datum]:
+    _require_index(index, items, len(items) - 1)
+    return items[:index] + items[index + 1 :]
+
+
+def _extreme(pick: Callable[..., Datum]) -> Callable[..., Datum]:
+    """The order is that of ``ORDER BY``, so null is the greatest item."""
+    return partial(pick, key=sort_key, default=None)
+
+
+def _join(items: list[Datum], delimiter: str) -> str:
+    texts = [text for text in items_of(items, str, type(None)) if text is not None]
+    width = max(map(character_bytes, (delimiter, *texts)))
+    require_room((sum(map(len, texts)) + (len(texts) - 1) * len(delimiter)) * width)
+    return delimiter.join(texts)
+
+
+_L: Final = Kind.LIST
+_S: Final = Kind.STRING
+_I: Final = Kind.INTEGER
+_by_item: Final = partial(Function, by_item=True)
+
+TABLE: Final = (
+    _by_item("coll.distinct", (_L,), _L, body=_APOC["apoc.coll.toSet"]),
+    _by_item("coll.flatten", (_L, _I), _L, optional=1, body=_flatten),
+    _by_item("coll.indexOf", (_L, Kind.ANY), _I, body=_index_of),
+    Function("coll.insert", (_L, _I, Kind.ANY), _L, body=_insert, takes_null=True),
+    Function("coll.remove", (_L, _I), _L, body=_remove),
+    _by_item("coll.max", (_L,), Kind.ANY, body=_extreme(max)),
+    _by_item("coll.min", (_L,), Kind.ANY, body=_extreme(min)),
+    _by_item("coll.sort", (_L,), _L, body=_APOC["apoc.coll.sort"], is_metered=True),
+    Function("string.indexOf", (_S, _S), _I, body=str.find),
+    _by_item("string.join", (_L, _S), _S, body=_join),
+    Function(
+        "string.regexReplace", (_S, _S, _S), _S, body=_APOC["apoc.text.replace"], is_metered=True
+    ),
+)
