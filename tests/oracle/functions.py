@@ -7,7 +7,7 @@ values, and each argument with null and with wrong types. Random ordinary values
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
 from random import Random
 from typing import Any, Final
@@ -16,7 +16,7 @@ from tests.oracle import domains as d
 from tests.oracle.cases import Case, Graph, Statement, single
 from tests.oracle.domains import Domain, between, lists, one_of, words
 
-__all__ = ["Call", "cases"]
+__all__ = ["Call", "cases", "cases_of", "each"]
 
 _COLUMN_ROWS: Final = 70
 """Enough for the array kernels."""
@@ -46,7 +46,12 @@ def cases(chance: Random) -> Iterator[Case]:
         _points,
     )
     templates = [template for subject in subjects for template in subject()]
-    fixed = [*_on_elements(), *(case for template in templates for case in _edges(*template))]
+    return cases_of(templates, _on_elements(), chance)
+
+
+def cases_of(templates, others: Iterable[Case], chance: Random, preamble="") -> Iterator[Case]:
+    """A template is a text followed by a domain for each argument."""
+    fixed = [*others, *(case for template in templates for case in _edges(preamble, *template))]
     chance.shuffle(fixed)
     drawable = [row for row in templates if row[1:] and all(domain.draw for domain in row[1:])]
     while True:
@@ -57,20 +62,20 @@ def cases(chance: Random) -> Iterator[Case]:
             "column" if "RETURN" not in text and chance.random() < 0.05 else chance.choice(_FORMS)
         )
         count = _COLUMN_ROWS if form == "column" else 1
-        yield _case(text, form, [[domain.draw(chance) for domain in domains] for _ in range(count)])
+        rows = [[domain.draw(chance) for domain in domains] for _ in range(count)]
+        yield _case(preamble, text, form, rows)
 
 
-def _edges(template: str, *domains: Domain) -> Iterator[Case]:
+def _edges(preamble: str, template: str, *domains: Domain) -> Iterator[Case]:
     rows = list(product(*(domain.edges for domain in domains)))
     for place, value in product(range(len(domains)), d.SOME_TYPES.edges):
         rows.append((*rows[0][:place], value, *rows[0][place + 1 :]))
     for row in rows:  # the form does not depend on the seed, so that recordings serve all seeds
-        yield _case(
-            template, _FORMS[zlib.crc32(repr((template, row)).encode()) % len(_FORMS)], [row]
-        )
+        form = _FORMS[zlib.crc32(repr((template, row)).encode()) % len(_FORMS)]
+        yield _case(preamble, template, form, [row])
 
 
-def _case(template: str, form: str, rows: Sequence[Sequence[Any]]) -> Case:
+def _case(preamble: str, template: str, form: str, rows: Sequence[Sequence[Any]]) -> Case:
     text = template if "RETURN" in template else f"RETURN {template} AS v"
     maps = [d.parameter(dict(zip("abcdef", row, strict=False))) for row in rows]
     prefix, parameters = {
@@ -81,21 +86,22 @@ def _case(template: str, form: str, rows: Sequence[Sequence[Any]]) -> Case:
     }[form]
     for name, value in zip(maps[0], rows[0], strict=True):
         text = text.replace("§", prefix + name if prefix else f"({d.literal(value)})", 1)
-    call = Call("UNWIND $rows AS row " * (form == "column") + text, parameters, ordered=True)
+    text = preamble + "UNWIND $rows AS row " * (form == "column") + text
+    call = Call(text, parameters, ordered=True)
     call.arguments = rows
     return Case((call,), topic=template)
 
 
-def _each(template: str, names: str, *domains: Domain):
+def each(template: str, names: str, *domains: Domain):
     """Yield the template with each of the names in place of ``@``."""
     return ((template.replace("@", name), *domains) for name in names.split())
 
 
 def _operators():
-    yield from _each("§ @ §", "+ - * / % ^", d.NUMBER, d.NUMBER)
-    yield from _each("§ @ §", "+ ||", d.EACH_TYPE, d.EACH_TYPE)
-    yield from _each("§ @ §", "- * /", d.SOME_TYPES, d.SOME_TYPES)
-    yield from _each("@§", "- +", d.NUMBER | d.DURATION)
+    yield from each("§ @ §", "+ - * / % ^", d.NUMBER, d.NUMBER)
+    yield from each("§ @ §", "+ ||", d.EACH_TYPE, d.EACH_TYPE)
+    yield from each("§ @ §", "- * /", d.SOME_TYPES, d.SOME_TYPES)
+    yield from each("@§", "- +", d.NUMBER | d.DURATION)
     yield "'' + §", d.REAL
     comparisons = "WITH § AS a, § AS b RETURN a = b, a <> b, a < b, a <= b, a > b, a >= b"
     for domain in (
@@ -112,18 +118,18 @@ def _operators():
         yield comparisons, domain, domain
         yield "UNWIND § AS x RETURN x ORDER BY x", lists(domain, list(domain.edges))
     yield "§ < § <= §", *[between(0, 2)] * 3
-    yield from _each("§ @ §", "AND OR XOR", d.TRUTH, d.TRUTH)
+    yield from each("§ @ §", "AND OR XOR", d.TRUTH, d.TRUTH)
     yield "NOT §", d.TRUTH.plus([])
     for template in (
         "6 / § > 2 @ §",
         "NOT (6 / § > 2 @ §)",
         "UNWIND [§] AS i WITH i WHERE 6 / i > 2 @ § RETURN i",
     ):
-        yield from _each(template, "AND OR XOR", one_of(1, 0, 6), d.TRUTH)
+        yield from each(template, "AND OR XOR", one_of(1, 0, 6), d.TRUTH)
     yield "§ IN §", d.LIST.plus(1, 1.0, None, d.nan, {"a": None}), d.LIST
     yield "CASE § WHEN § THEN 1 WHEN IS NULL THEN 2 WHEN > 1 THEN 3 END", d.SOME_TYPES, d.SOME_TYPES
     yield "CASE WHEN § THEN 1 ELSE 2 END", d.TRUTH
-    yield from _each("@(§, §)", "coalesce nullIf", *[one_of(1, 1.0, None, [None], d.nan)] * 2)
+    yield from each("@(§, §)", "coalesce nullIf", *[one_of(1, 1.0, None, [None], d.nan)] * 2)
     yield "§ IS NULL", d.EACH_TYPE
     for name in (
         "INT!",
@@ -138,8 +144,8 @@ def _operators():
 
 
 def _numbers():
-    yield from _each("@(§)", "abs sign isNaN ceil floor round sqrt exp log log10", d.REAL)
-    yield from _each("@(§)", "sin cos tan cot asin acos atan haversin degrees radians", d.REAL)
+    yield from each("@(§)", "abs sign isNaN ceil floor round sqrt exp log log10", d.REAL)
+    yield from each("@(§)", "sin cos tan cot asin acos atan haversin degrees radians", d.REAL)
     yield "atan2(§, §)", d.FLOAT, d.FLOAT
     yield "round(§, §)", d.REAL, between(0, 2).plus(1.9, 500)
     modes = words("UP DOWN CEILING FLOOR HALF_UP HALF_DOWN HALF_EVEN").plus("up", "UNNECESSARY")
@@ -148,31 +154,31 @@ def _numbers():
         "[e(), pi(), 0 <= rand() < 1, size(randomUUID()), timestamp() > 0, file(), linenumber()]",
     )
     for suffix in "", "OrNull":
-        yield from _each(f"to@{suffix}(§)", "Integer Float Boolean", d.NUMERAL | d.REAL)
-    yield from _each("to@(§)", "Integer Float", d.PADDED)
-    yield from _each("@(§)", "toString toStringOrNull valueType", d.ANY | d.REAL)
+        yield from each(f"to@{suffix}(§)", "Integer Float Boolean", d.NUMERAL | d.REAL)
+    yield from each("to@(§)", "Integer Float", d.PADDED)
+    yield from each("@(§)", "toString toStringOrNull valueType", d.ANY | d.REAL)
     mixed = lists(d.EACH_TYPE, list(d.EACH_TYPE.edges), ["1", "true", "1.5"], [d.inf], ["1e19"])
-    yield from _each(
+    yield from each(
         "@(§)", "toIntegerList toFloatList toBooleanList toStringList valueType", mixed | d.LIST
     )
-    yield from _each("vector.similarity.@(§, §)", "cosine euclidean", d.VECTOR, d.VECTOR)
+    yield from each("vector.similarity.@(§, §)", "cosine euclidean", d.VECTOR, d.VECTOR)
 
 
 def _strings():
-    yield from _each("@(§)", "toLower lower toUpper upper reverse normalize", d.UNICODE)
-    yield from _each("@(§)", "size char_length character_length isEmpty", d.UNICODE)
+    yield from each("@(§)", "toLower lower toUpper upper reverse normalize", d.UNICODE)
+    yield from each("@(§)", "size char_length character_length isEmpty", d.UNICODE)
     for template in "normalize(§, @)", "§ IS @ NORMALIZED":
-        yield from _each(template, "NFC NFD NFKC NFKD", d.UNICODE)
-    yield from _each("@(§)", "trim ltrim rtrim btrim", d.PADDED)
-    yield from _each("@(§, §)", "ltrim rtrim btrim split", d.TEXT, d.TEXT)
-    yield from _each(
+        yield from each(template, "NFC NFD NFKC NFKD", d.UNICODE)
+    yield from each("@(§)", "trim ltrim rtrim btrim", d.PADDED)
+    yield from each("@(§, §)", "ltrim rtrim btrim split", d.TEXT, d.TEXT)
+    yield from each(
         "trim(@ § FROM §)",
         "LEADING TRAILING BOTH",
         one_of("a", "😀").plus("", "a,"),
         d.TEXT.first(3),
     )
     yield "split(§, §)", d.TEXT, lists(d.TEXT, [",", "b"], [], [""], [",", ""], [",", ",,"], [None])
-    yield from _each("@(§, §)", "left right substring", d.TEXT.first(5), d.INDEX)
+    yield from each("@(§, §)", "left right substring", d.TEXT.first(5), d.INDEX)
     yield "substring(§, §, §)", d.TEXT.first(2), d.INDEX, d.INDEX
     yield "replace(§, §, §)", d.TEXT, d.TEXT.first(4), one_of("$0", "")
     for operator in "STARTS WITH", "ENDS WITH", "CONTAINS":
@@ -181,21 +187,21 @@ def _strings():
 
 
 def _collections():
-    yield from _each("@(§)", "head last tail size reverse isEmpty", d.LIST)
-    yield from _each("@(§)", "keys properties isEmpty", d.MAP)
+    yield from each("@(§)", "head last tail size reverse isEmpty", d.LIST)
+    yield from each("@(§)", "keys properties isEmpty", d.MAP)
     for template in "§[§]", "§[§..]", "§[..§]":
         yield template, d.LIST.first(3), d.INDEX
     yield "§[§..§]", d.LIST.first(1), d.INDEX, d.INDEX
     yield "§[§]", d.MAP, words("a A")
     yield "§.a", d.MAP
     yield "WITH § AS m RETURN m {.a, c: 1} AS v, m {.*, a: 0} AS w", d.MAP
-    yield from _each("§ @ §", "+ ||", d.LIST.first(4), d.LIST)
+    yield from each("§ @ §", "+ ||", d.LIST.first(4), d.LIST)
     yield "range(§, §)", between(-3, 3), between(-3, 3)
     yield "range(§, §, §)", between(-3, 3), between(-3, 3), one_of(2, -1, -5).plus(0, d.INT_MAX)
-    yield from _each(
+    yield from each(
         "@(x IN § WHERE x > 1)", "all any none single", d.LIST.plus([2, None], [2, None, 2])
     )
-    yield from _each(
+    yield from each(
         "@(x IN § WHERE 2 / x > 1)", "all any none single", one_of([1, 1, 2, 0], [0, 1, 2])
     )
     yield "[x IN § WHERE x > 1 | [x]]", d.LIST
@@ -206,19 +212,19 @@ def _aggregates():
     of_items = "UNWIND § AS x RETURN "
     mixed = d.NUMBERS | lists(d.DURATION, d.DURATION.edges[:6], [1, d.DURATION.edges[0]])
     for call in "@(x)", "@(DISTINCT x)":
-        yield from _each(of_items + call, "sum avg", mixed)
-        yield from _each(of_items + call, "stDev stDevP", d.NUMBERS)
+        yield from each(of_items + call, "sum avg", mixed)
+        yield from each(of_items + call, "stDev stDevP", d.NUMBERS)
         anything = lists(d.ANY, *(list(domain.edges) for domain in (d.EACH_TYPE, d.LIST, d.MAP)))
-        yield from _each(of_items + call, "count collect min max", mixed | anything)
-    yield from _each(of_items + "x > 2 AS k, @(x) ORDER BY k", "sum avg stDev", d.NUMBERS)
+        yield from each(of_items + call, "count collect min max", mixed | anything)
+    yield from each(of_items + "x > 2 AS k, @(x) ORDER BY k", "sum avg stDev", d.NUMBERS)
     shares = Domain([0.5, 0, 1, 0.3, 1.1], lambda chance: chance.randrange(101) / 100)
-    yield from _each(of_items + "percentile@(x, §)", "Cont Disc", d.NUMBERS, shares)
+    yield from each(of_items + "percentile@(x, §)", "Cont Disc", d.NUMBERS, shares)
 
 
 def _constructors():
-    yield from _each("@(§)", "date localdatetime datetime", d.DATE_TEXT)
-    yield from _each("@(§)", "localtime time", d.TIME_TEXT)
-    yield from _each("@('2015-07-21T' + §)", "localdatetime datetime", d.TIME_TEXT)
+    yield from each("@(§)", "date localdatetime datetime", d.DATE_TEXT)
+    yield from each("@(§)", "localtime time", d.TIME_TEXT)
+    yield from each("@('2015-07-21T' + §)", "localdatetime datetime", d.TIME_TEXT)
     yield "duration(§)", d.DURATION_TEXT
     year = Domain([2024, 2021, -1, 10**9], between(1980, 2040).draw)
     yield "date({year: §, month: §, day: §})", year, between(1, 12), between(1, 28)
@@ -227,7 +233,7 @@ def _constructors():
     yield "date({year: §, ordinalDay: §})", year, between(1, 365)
     yield "time({hour: §, minute: §, timezone: §})", between(0, 23), between(0, 59), d.OFFSET
     fraction = "localtime({hour: 1, minute: 2, second: 3, millisecond: §, @: §})"
-    yield from _each(fraction, "microsecond nanosecond", between(0, 999), between(0, 999))
+    yield from each(fraction, "microsecond nanosecond", between(0, 999), between(0, 999))
     yield "datetime({year: 2024, timezone: §})", d.ZONE_TEXT
     yield (
         "datetime({year: 2024, month: §, day: §, hour: 2, timezone: §})",
@@ -235,7 +241,7 @@ def _constructors():
         one_of(27, 31),
         d.ZONE,
     )
-    yield from _each("datetime({epoch@: §, timezone: §})", "Seconds Millis", d.INTEGER, d.ZONE)
+    yield from each("datetime({epoch@: §, timezone: §})", "Seconds Millis", d.INTEGER, d.ZONE)
     yield "datetime.fromEpoch(§, §)", d.INTEGER, between(0, 999_999_999)
     yield "datetime.fromEpochMillis(§)", d.INTEGER
     keys = words("""
@@ -248,37 +254,37 @@ def _constructors():
     for name in _INSTANTS:
         yield f"{name}(§)", maps
         yield f"{name}(§)", d.INSTANT
-        yield from _each(name + "({@: §})", "date time datetime", d.EACH_INSTANT)
+        yield from each(name + "({@: §})", "date time datetime", d.EACH_INSTANT)
         yield f"{name}({{datetime: §, timezone: §}})", d.TIMESTAMP, d.OFFSET.first(2)
-        yield from _each(
+        yield from each(
             f"valueType({name}.@(§))", "realtime statement transaction", d.ZONE.first(1)
         )
     yield "datetime({datetime: §, hour: 2, timezone: §})", d.TIMESTAMP, d.ZONE
     yield "time({time: §, timezone: §})", d.TIMED, d.OFFSET.first(2)
-    yield from _each(
+    yield from each(
         "@({date: §, time: §})",
         "datetime localdatetime",
         d.DATED.first(2) | d.DATE.first(2),
         d.TIMED,
     )
     fields = "year month day week dayOfWeek quarter dayOfQuarter ordinalDay"
-    yield from _each("date({date: §, @: 2})", fields, d.DATE)
+    yield from each("date({date: §, @: 2})", fields, d.DATE)
     fields = "month hour minute second millisecond microsecond nanosecond"
-    yield from _each("datetime({datetime: §, @: 2})", fields, d.TIMESTAMP)
+    yield from each("datetime({datetime: §, @: 2})", fields, d.TIMESTAMP)
     units = "years quarters months weeks days hours minutes seconds "
     units += "milliseconds microseconds nanoseconds"
-    yield from _each("duration({@: §})", units, (d.INTEGER | d.FLOAT.first(5)).plus(0.1, -1.7))
+    yield from each("duration({@: §})", units, (d.INTEGER | d.FLOAT.first(5)).plus(0.1, -1.7))
     yield "duration({months: §, days: §, seconds: §})", *[d.INTEGER.first(1) | d.FLOAT.first(2)] * 3
     yield "duration(§)", Domain([{}, {"day": 1}, {"DAYS": 1}])
 
 
 def _times():
-    yield from _each("§ @ §", "+ -", d.INSTANT | d.DURATION, d.DURATION)
+    yield from each("§ @ §", "+ -", d.INSTANT | d.DURATION, d.DURATION)
     for domain in d.DATE, d.LOCAL_DATETIME, d.DATETIME:
-        yield from _each("§ @ §", "+ -", domain, d.DURATION)
+        yield from each("§ @ §", "+ -", domain, d.DURATION)
         yield "duration.between(§, §)", domain, domain
-    yield from _each("§ @ §", "* /", d.DURATION, d.INTEGER.first(4) | d.FLOAT.first(5))
-    yield from _each("duration.@(§, §)", "between inMonths inDays inSeconds", d.INSTANT, d.INSTANT)
+    yield from each("§ @ §", "* /", d.DURATION, d.INTEGER.first(4) | d.FLOAT.first(5))
+    yield from each("duration.@(§, §)", "between inMonths inDays inSeconds", d.INSTANT, d.INSTANT)
     long = words("month millennium century decade year weekYear quarter week day")
     short = words("hour day minute second millisecond microsecond")
     for name in _INSTANTS:
@@ -301,8 +307,8 @@ def _times():
             Domain(d.DATETIME.edges[3:4]),
             fields,
         )
-    yield from _each("@.truncate(§, §)", "date datetime", long, d.DATED)
-    yield from _each("@.truncate(§, §)", "time localdatetime datetime", short, d.TIMESTAMP)
+    yield from each("@.truncate(§, §)", "date datetime", long, d.DATED)
+    yield from each("@.truncate(§, §)", "time localdatetime datetime", short, d.TIMESTAMP)
     for names, domain in (
         ("year quarter month week weekYear day ordinalDay", d.DATED),
         (
@@ -317,7 +323,7 @@ def _times():
         ("daysOfWeek minutesOfHour secondsOfMinute millisecondsOfSecond", d.DURATION),
         ("microsecondsOfSecond nanosecondsOfSecond", d.DURATION),
     ):
-        yield from _each("§.@", names, domain)
+        yield from each("§.@", names, domain)
 
 
 def _points():
@@ -336,7 +342,7 @@ def _points():
     systems += [{"srid": srid} for srid in (4326, 9157, 1, 7203.0)]
     coordinates = [{key: n for n, key in enumerate(names.split(","))} for names in keys.edges]
     yield "point(§)", Domain([axes | system for axes, system in product(coordinates, systems)])
-    yield from _each("§.@", "x y z longitude latitude height crs srid X", d.POINT)
+    yield from each("§.@", "x y z longitude latitude height crs srid X", d.POINT)
     yield "point.distance(§, §)", d.POINT, d.POINT
     for domain in d.CARTESIAN, d.GEOGRAPHIC, d.ELEVATED:
         yield "point.distance(§, §)", domain, domain

@@ -19,8 +19,8 @@ from tests.oracle.functions import Call
 
 __all__ = ["KNOWN"]
 
-_ROUNDED: Final = r"\b(a?(sin|cos|tan)|atan2|cot|haversin|exp|log|log10|distance)\(|\^"
-_ACCUMULATED: Final = r"\b(sum|avg|stDevP?|percentileCont)\("
+_ROUNDED: Final = r"\b(a?(sin|cos|tan|cot)h?|atan2|haversin|exp|ln|log|log10|distance)\(|\^"
+_ACCUMULATED: Final = r"\b(sum|avg|stDevP?|stdev_\w+|percentile(Cont|_cont))\("
 _ORDERING: Final = r"a < b|ORDER BY x|\b(min|max|percentile\w+)\("
 _TEMPORAL: Final = r"date|time|duration"
 
@@ -106,7 +106,7 @@ def _overflow(row: _Row) -> bool:
         return False
     if row.message:
         return bool(re.search(r"overflow|2\^63|finite|year must be from", row.message))
-    return "$Duration" in row.neo4j or row.calls(rf"round\(|{_ACCUMULATED}")
+    return "$Duration" in row.neo4j or row.calls(rf"round\(|format\(|{_ACCUMULATED}")
 
 
 def _negative_zero(row: _Row) -> bool:
@@ -194,6 +194,30 @@ def _mixed_axes(row: _Row) -> bool:
     return row.calls(r"point\(") and {"x", "y"} <= keys and bool(keys & {"longitude", "height"})
 
 
+def _large_cotangent(row: _Row) -> bool:
+    return row.calls("coth") and math.isnan(*row.neo4j) and abs(*row.kotoba) == 1
+
+
+def _nothing_replaced(row: _Row) -> bool:
+    return row.calls("^replace") and row.arguments == ["", "", 0]
+
+
+def _distinct_nan(row: _Row) -> bool:
+    return row.calls("coll.distinct") and [*map(repr, row.arguments)].count("nan") > 1
+
+
+def _signed_number(row: _Row) -> bool:
+    """Neo4j writes ``+`` before a year after 9999, and pads a negative number before its sign."""
+    if not row.calls(r"format\(§, §") or row.message:
+        return False
+    texts = (re.sub(r"\+(?=\d{5})|(?<!\d)0+(?=-)|(?<=-)0+", "", *it) for it in row[2:4])
+    return len(set(texts)) == 1
+
+
+def _duration_literal(row: _Row) -> bool:
+    return row.calls(r"duration\(x") and "1x2" in row.arguments
+
+
 def _is_lenient(difference: Difference) -> bool:
     """Neo4j refuses an argument. Its messages are matched, so that no other failure is excused."""
     refusals = (
@@ -231,9 +255,12 @@ def _has_other_code(difference: Difference) -> bool:
             "ArgumentError" | "TypeError" | "SyntaxError",
         ):
             return True
+        case "SemanticError", "ArgumentError":
+            return "regexReplace" in topic
         case "SyntaxError", "ArgumentError" | "TypeError":
             return (
-                "Type mismatch" in difference.neo4j.message
+                difference.neo4j.message.startswith("The limit needs")
+                or "Type mismatch" in difference.neo4j.message
                 or "zone" in difference.neo4j.message.lower()
             )
         case ("ArgumentError", "ArithmeticError") | ("ArithmeticError", "ArgumentError"):
@@ -257,6 +284,11 @@ KNOWN: Final = (
             ("Time zones", "rows", _clock_change),
             ("Time zones", "rows", _prefixed_offset),
             ("Faults of Neo4j", "rows", _untrimmed_character),
+            ("Faults of Neo4j", "rows", _large_cotangent),
+            ("Faults of Neo4j", "rows", _nothing_replaced),
+            ("Unusual arguments", "rows", _distinct_nan),
+            ("Unusual arguments", "rows", _signed_number),
+            ("Unusual arguments", "refused", _duration_literal),
             ("Unusual arguments", "rows", _padded_text),
             ("Unusual arguments", "rows refused", _java_notation),
             ("Unusual arguments", "rows", _backward_range),
