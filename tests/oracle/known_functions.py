@@ -195,7 +195,7 @@ def _mixed_axes(row: _Row) -> bool:
 
 
 def _large_cotangent(row: _Row) -> bool:
-    return row.calls("coth") and math.isnan(*row.neo4j) and abs(*row.kotoba) == 1
+    return row.calls("coth") and repr(row.neo4j) == "[nan]" and row.kotoba in ([1], [-1])
 
 
 def _nothing_replaced(row: _Row) -> bool:
@@ -210,8 +210,12 @@ def _signed_number(row: _Row) -> bool:
     """Neo4j writes ``+`` before a year after 9999, and pads a negative number before its sign."""
     if not row.calls(r"format\(§, §") or row.message:
         return False
-    texts = (re.sub(r"\+(?=\d{5})|(?<!\d)0+(?=-)|(?<=-)0+", "", *it) for it in row[2:4])
+    texts = (re.sub(r"\+(?=\d{5})|(?<!\d)0+(?=-)|(?<=-)0+", "", str(it)) for it in row[2:4])
     return len(set(texts)) == 1
+
+
+def _unnamed_zone(row: _Row) -> bool:
+    return "z" in row.arguments and row.agrees(lambda a, b: a[:4] == f"GMT{b[0]}")
 
 
 def _duration_literal(row: _Row) -> bool:
@@ -288,6 +292,7 @@ KNOWN: Final = (
             ("Faults of Neo4j", "rows", _nothing_replaced),
             ("Unusual arguments", "rows", _distinct_nan),
             ("Unusual arguments", "rows", _signed_number),
+            ("Unusual arguments", "rows", _unnamed_zone),
             ("Unusual arguments", "refused", _duration_literal),
             ("Unusual arguments", "rows", _padded_text),
             ("Unusual arguments", "rows refused", _java_notation),
