@@ -409,10 +409,13 @@ class Batching(Protocol):
         """True if this store only reads, and its statement writes with :meth:`start_batch`."""
         ...
 
-    def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+    def start_batch(
+        self, work: BatchWork, rows: int, retry_s: float = 0.0
+    ) -> asyncio.Future[BatchOutcome]:
         """Start ``work`` on ``rows`` input rows in a transaction that is retried on conflict.
 
-        This store keeps its snapshot, and must have no changes.
+        Within ``retry_s``, it starts again after any transient error. This store keeps its
+        snapshot, and must have no changes.
         """
         ...
 

@@ -12,6 +12,7 @@ it fails. Neither a timeout nor a termination therefore leaves the number of com
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import count
 from typing import Any, Final
@@ -116,12 +117,12 @@ class Batches:
         error.detail, error.extra = detail, extra
         return error
 
-    def _start(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+    def _start(self, work: BatchWork, rows: int, retry_s: float) -> asyncio.Future[BatchOutcome]:
         self._activity.require_alive()
         batch = self._context.activity.local.begin(
             self._activity.client, self._activity.database, self._activity
         )
-        task = self._running[batch] = spawn(self._run_batch(batch, work, rows))
+        task = self._running[batch] = spawn(self._run_batch(batch, work, rows, retry_s))
         self._restart_timeout()
         return asyncio.shield(task)
 
@@ -130,7 +131,9 @@ class Batches:
         self._store.snapshot_reader.prolong(deadline)
         self._activity.reschedule(None if self._running else deadline)
 
-    async def _run_batch(self, batch: Activity, work: BatchWork, rows: int) -> BatchOutcome:
+    async def _run_batch(
+        self, batch: Activity, work: BatchWork, rows: int, retry_s: float
+    ) -> BatchOutcome:
         usage, runs = self._activity.usage, count()
         assert usage is not None
 
@@ -139,10 +142,8 @@ class Batches:
             usage.attempts += next(runs) > 0
             return await work(store), await store.finish()
 
-        attempts = RetryLoop(self._context, in_ms(self._timeout_ms), batch)
-        make_store, end = partial(writable, self._context), partial(self._end_batch, batch)
         try:
-            output = await usage.timed(attempts.until_done(make_store, whole, end))
+            output = await usage.timed(self._attempts(batch, whole, in_ms(0) + retry_s))
             return BatchOutcome(batch.id, output)
         except KotobaError as error:
             self._in_doubt += batch.is_committing
@@ -154,6 +155,20 @@ class Batches:
             del self._running[batch]
             self._activity.rows += rows
             self._restart_timeout()
+
+    async def _attempts(
+        self, batch: Activity, work: Callable[[SnapshotStore], Awaitable[Any]], retry_until: float
+    ) -> Any:
+        """Run a batch, and again after a transient error that has certainly rolled it back."""
+        make_store, end = partial(writable, self._context), partial(self._end_batch, batch)
+        while True:
+            attempts = RetryLoop(self._context, in_ms(self._timeout_ms), batch)
+            try:
+                return await attempts.until_done(make_store, work, end)
+            except RetryError:
+                if batch.is_committing or in_ms(0) >= retry_until:
+                    raise
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def _end_batch(
         self, batch: Activity, store: SnapshotStore, done: Any, item: TransactionItem | None

@@ -89,7 +89,7 @@ from cluster_core.scan.plan import Direction, OrderBy
 
 __all__ = ["InnerTransaction", "SnapshotStore"]
 
-InnerTransaction = Callable[[BatchWork, int], asyncio.Future[BatchOutcome]]
+InnerTransaction = Callable[[BatchWork, int, float], asyncio.Future[BatchOutcome]]
 """Starts work in a separate transaction."""
 
 CACHED_COST_MIN: Final = 60
@@ -460,12 +460,14 @@ class SnapshotStore:
     def runs_batches(self) -> bool:
         return self._run_inner is not None
 
-    def start_batch(self, work: BatchWork, rows: int) -> asyncio.Future[BatchOutcome]:
+    def start_batch(
+        self, work: BatchWork, rows: int, retry_s: float = 0.0
+    ) -> asyncio.Future[BatchOutcome]:
         if self._run_inner is None:
             raise NeedsImplicitTransaction
         if self.changes.touched:
             raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
-        return self._run_inner(work, rows)
+        return self._run_inner(work, rows, retry_s)
 
     def renew(self) -> None:
         assert not self.changes.touched
