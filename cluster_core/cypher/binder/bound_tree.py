@@ -11,7 +11,14 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from cluster_core.cypher.parser.clauses import Change, SortKey
-from cluster_core.cypher.parser.expressions import Call, Direction, Expression, Selector, Slot
+from cluster_core.cypher.parser.expressions import (
+    Call,
+    Direction,
+    Expression,
+    PathMode,
+    Selector,
+    Slot,
+)
 from cluster_core.cypher.procedures import Procedure
 from cluster_core.files.files import CsvFormat
 
@@ -41,6 +48,10 @@ class Link:
     """
     groups: dict[int, int] = field(default_factory=dict)
     """For each element of ``body``, the slot of its group variable."""
+    mode: PathMode = "trail"
+    """A variable-length link of another mode has a ``body``. A condition of the graph tests a
+    whole acyclic path; the mode only prunes the search.
+    """
 
 
 @dataclass(slots=True)
@@ -282,6 +293,7 @@ class Batching:
     concurrency: Expression | None
     on_error: str
     status: int | None
+    retry_s: Expression | None
     later_slots: list[int] | None = None
     """The slots whose values later clauses inspect. None if those clauses must wait for the last
     batch anyway, because they search the graph or could end the input early.

@@ -20,6 +20,7 @@ from cluster_core.cypher.binder.expressions import (
     slots_of,
 )
 from cluster_core.cypher.binder.labels import bind_label_values, label_conditions
+from cluster_core.cypher.binder.path_modes import is_acyclic, with_quantified_patterns
 from cluster_core.cypher.binder.repetitions import declare_groups, inner_scope, set_body
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
@@ -66,7 +67,7 @@ class _GraphBinder:
             raise syntax_error("PatternTooLarge", message, patterns[0].start)
         first = len(self.info.names)
         for pattern in patterns:
-            self._path(pattern, is_alone=len(patterns) == 1)
+            self._path(with_quantified_patterns(pattern), is_alone=len(patterns) == 1)
         graph = self.graph
         graph.declares = set(range(first, len(self.info.names)))
         # Predicates are bound last, because a property may refer to a later element.
@@ -100,6 +101,8 @@ class _GraphBinder:
             message = "a shortest path needs exactly two nodes: shortestPath((a)-[*]-(b))"
             raise syntax_error("InvalidRelationshipPattern", message, pattern.start)
         selector, shortest = pattern.selector, pattern.shortest
+        if selector is not None and isinstance(selector.count, str):
+            self.info.parameters.setdefault(selector.count, pattern.start)
         if selector is not None and _is_one_shortest_link(pattern, is_alone=is_alone):
             shortest = "all" if selector.groups else "one"
         elif selector is not None and selector.count is not None and pattern.relationships:
@@ -118,7 +121,8 @@ class _GraphBinder:
             if isinstance(relationship, QuantifiedPattern):
                 link = self._repetition(relationship, left)
             else:
-                link = self._link(relationship, left)
+                link = self._link(relationship, left, may_repeat=pattern.mode == "walk")
+            link.mode = pattern.mode
             link.right = left = self._node(node, is_inside=node is not pattern.nodes[-1])
             link.shortest, link.selector = shortest, bool(shortest and selector)
             links.append(link.slot)
@@ -126,6 +130,10 @@ class _GraphBinder:
             if variable is not None:
                 slot = self.scope.declare(variable, Kind.PATH)
                 self.graph.paths.append(NamedPath(slot, first, links))
+        if pattern.mode == "acyclic":
+            self.info.uses.append(slot := self.info.slot(Kind.PATH))
+            self.graph.paths.append(NamedPath(slot, first, links))
+            self.graph.conditions.append(is_acyclic(Slot(slot), pattern))
 
     def _repetition(self, pattern: QuantifiedPattern, left: int) -> Link:
         link = Link(left, left, left, "both", None, pattern.length, clause=self.info.graphs)
@@ -167,12 +175,16 @@ class _GraphBinder:
         self.elements.append((node, slot, None))
         return slot
 
-    def _link(self, relationship: RelationshipPattern, left: int) -> Link:
+    def _link(self, relationship: RelationshipPattern, left: int, *, may_repeat: bool) -> Link:
         slot = self._inner_slot(
             relationship, Kind.LIST if relationship.length else Kind.RELATIONSHIP
         )
         if variable := relationship.variable:
-            if variable.name in self.relationship_names:
+            if variable.name in self.relationship_names and may_repeat:
+                known, slot = slot, self.info.slot(Kind.RELATIONSHIP)
+                self.info.uses.append(slot)
+                self.graph.conditions.append(expressions.Binary("=", Slot(slot), Slot(known)))
+            elif variable.name in self.relationship_names:
                 message = f"`{variable.name}` is used twice, but a relationship matches only once"
                 raise syntax_error("RelationshipUniquenessViolation", message, variable.start)
             self.relationship_names.add(variable.name)
@@ -325,8 +337,9 @@ def _require_creatable(pattern: PathPattern, scope: Scope, *, merging: bool) -> 
     if not pattern.relationships and (variable := pattern.nodes[0].variable):
         scope.refuse_if_bound(variable)
     conditions = [it.where for it in (*pattern.nodes, *pattern.relationships) if it.where]
-    if pattern.shortest or pattern.selector or pattern.where or conditions:
-        message = "WHERE and path selectors are not allowed in a CREATE or MERGE pattern"
+    is_plain = pattern.mode == "trail" and not (pattern.shortest or pattern.selector)
+    if not is_plain or pattern.where or conditions:
+        message = "a CREATE or MERGE pattern can have no WHERE, path selector or path mode"
         raise syntax_error("UnexpectedSyntax", message, pattern.start)
     for it in pattern.relationships:
         if it.variable is not None:

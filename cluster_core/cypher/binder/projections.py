@@ -71,9 +71,9 @@ class _ProjectionBinder:
 
     def bind(self) -> list[bound_tree.Clause]:
         clause, result = self.clause, self.bound
-        slots = {
-            item.name: self._key(item) for item in self.items if not is_aggregate(item.expression)
-        }
+        slots = {item.name: self._key(item) for item in self.items if self._is_key(item)}
+        if clause.group_by is not None:
+            self._group_by(clause.group_by)
         for item in self.items:
             self.columns[item.name] = slots[item.name] if item.name in slots else self._result(item)
         both = Scope(self.info, self.scope.own | self._visible_columns(), self.scope.outer)
@@ -91,6 +91,21 @@ class _ProjectionBinder:
                 message = "an expression in WITH needs a name: add AS …"
                 raise syntax_error("NoExpressionAlias", message, item.start)
         return bound
+
+    def _is_key(self, item: Item) -> bool:
+        keys = self.clause.group_by
+        return not is_aggregate(item.expression) if keys is None else item.expression in keys
+
+    def _group_by(self, keys: list[Expression]) -> None:
+        """Add the keys that are not columns. Groups are formed even without an aggregate."""
+        for key in keys:
+            if all(item.expression != key for item in self.items):
+                if self.clause.distinct:
+                    message = "with DISTINCT, each key of GROUP BY must be a column"
+                    raise syntax_error("UnsupportedFeature", message, key.start)
+                self._key(Item(key, "", True))
+        if not any(is_aggregate(item.expression) for item in self.items):
+            self._lift(Call("count", []))
 
     def _visible_columns(self) -> dict[str, int]:
         """The column of ``RETURN n {.a}`` hides ``n`` only if it has all that is sorted by."""

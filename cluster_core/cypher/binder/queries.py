@@ -8,13 +8,27 @@ from typing import Final, Literal
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.calls import bind_call
-from cluster_core.cypher.binder.expressions import bind, is_aggregate, slots_of
+from cluster_core.cypher.binder.composition import (
+    BoundBranch,
+    bind_union,
+    bind_when,
+    one_row,
+    united,
+)
+from cluster_core.cypher.binder.expressions import (
+    bind,
+    bind_condition,
+    conjuncts,
+    is_aggregate,
+    slots_of,
+)
 from cluster_core.cypher.binder.hints import bind_hints
 from cluster_core.cypher.binder.labels import bind_label_values
 from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
 from cluster_core.cypher.binder.projections import bind_projection, bind_row_count
 from cluster_core.cypher.binder.scopes import Scope, StatementInfo
-from cluster_core.cypher.binder.type_inference import item_kind, require
+from cluster_core.cypher.binder.search import bind_search
+from cluster_core.cypher.binder.type_inference import item_kind, kind, require
 from cluster_core.cypher.commands.transactions import TRANSACTION_COMMANDS
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.cypher.parser import clauses as tree
@@ -27,7 +41,8 @@ from cluster_core.files.files import CsvFormat
 
 __all__ = ["bind_statement"]
 
-Place = Literal["statement", "call", "expression"]
+Place = Literal["statement", "call", "expression", "part"]
+"""A ``part`` is an arm of ``WHEN``, or a branch of a ``UNION`` in a :class:`tree.Part`."""
 
 _WRITING: Final = (tree.Create, tree.Merge, tree.Update, tree.Delete, tree.Foreach)
 
@@ -53,29 +68,12 @@ def _query(
         imports = importable is not None and isinstance(first, tree.Projection) and not first.final
         own = importable.visible() if importable is not None and imports else None
         branches.append(_Branch(Scope(info, own, scope.outer), place, clauses))
-    columns = branches[0].columns
-    for branch, clauses in zip(branches, query.branches, strict=True):
-        if branch.columns.keys() != columns.keys():
-            message = "all parts of a UNION must return columns of the same names"
-            raise syntax_error("DifferentColumnsInUnion", message, clauses[-1].start)
-    if len(branches) > 1 or place == "call":
-        columns = _common_columns(branches, info)
     writes = info.writes > writes_before
-    bound = bound_tree.Query([it.clauses for it in branches], query.distinct, columns, writes)
+    if len(branches) > 1 or place == "call":
+        return united([(it.clauses, it.columns) for it in branches], query, info, writes=writes)
+    bound = bound_tree.Query([branches[0].clauses], query.distinct, branches[0].columns, writes)
     info.queries.append(bound)
     return bound
-
-
-def _common_columns(branches: list[_Branch], info: StatementInfo) -> dict[str, int]:
-    columns = {}
-    for name in branches[0].columns:
-        kinds = {info.kinds[branch.columns[name]] for branch in branches}
-        columns[name] = info.slot(kinds.pop() if len(kinds) == 1 else Kind.ANY, name)
-    for branch in branches:
-        copies: list[bound_tree.Assignment]
-        copies = [(slot, Slot(branch.columns[name])) for name, slot in columns.items()]
-        branch.clauses.append(bound_tree.Projection(copies))
-    return columns
 
 
 class _Branch:
@@ -86,28 +84,60 @@ class _Branch:
         self.info = scope.info
         self.place = place
         self.alone = place == "statement" and len(clauses) == 1
+        self.alone &= not isinstance(clauses[0], tree.Part)
         self.columns: dict[str, int] = {}
         self.clauses: list[bound_tree.Clause] = []
         self._after_batching: _LaterClauses | None = None
         self._outer_csv_slots = self.info.csv_slots
-        for clause in clauses:
-            if _ends(clause) and clause is not clauses[-1]:
-                raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
-            if isinstance(clause, tree.Command):
-                self._command(clause, clauses)
-            elif isinstance(clause, tree.Projection):
-                self._projection(clause)
-            elif not isinstance(clause, tree.Finish):
-                self.clauses.append(self._clause(clause))
-        self._conclude(clauses)
+        self._source = clauses
+        self._sequence(clauses)
         self.info.csv_slots = self._outer_csv_slots
         if self._after_batching is not None:
             self._after_batching.conclude(self.clauses)
 
-    def _command(self, command: tree.Command, clauses: list[tree.Clause]) -> None:
+    def _sequence(self, clauses: list[tree.Clause]) -> None:
+        for clause in clauses:
+            if _ends(clause) and clause is not clauses[-1]:
+                raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
+            if isinstance(clause, tree.Command):
+                self._command(clause)
+            elif isinstance(clause, tree.Projection):
+                self._projection(clause)
+            elif isinstance(clause, tree.Part):
+                self._part(clause.query, has_next=clause is not clauses[-1])
+            elif isinstance(clause, tree.When):
+                self._compose(bind_when(clause, self.scope, _part_branch), clause)
+            elif isinstance(clause, tree.Match) and clause.search is not None:
+                self.clauses += bind_search(clause, clause.search, self.scope)
+            elif not isinstance(clause, tree.Finish):
+                self.clauses.append(self._clause(clause))
+        if not isinstance(clauses[-1], tree.Part | tree.When):
+            self._conclude(clauses)
+
+    def _part(self, query: tree.Query, *, has_next: bool) -> None:
+        self.columns = {}
+        if len(query.branches) == 1:
+            self._sequence(query.branches[0])
+        else:
+            self.info.csv_slots = self._outer_csv_slots
+            self._compose(bind_union(query, self.scope, _part_branch), query)
+        if has_next:
+            self.scope = Scope(self.info, self.columns, self.scope.outer)
+            self.info.csv_slots = self._outer_csv_slots
+            is_conditional = isinstance(query.branches[0][0], tree.When)  # it keeps its input rows
+            if not (self.columns or is_conditional):
+                self.clauses.append(one_row(self.info))
+
+    def _compose(self, bound: BoundBranch, source: Placed) -> None:
+        clauses, self.columns = bound
+        if self.place == "expression" and not self.columns:
+            raise _misplaced("in a subquery expression, this query must end with RETURN", source)
+        self.clauses += clauses
+
+    def _command(self, command: tree.Command) -> None:
         if command.subject == "terminate" and not (
             self.place == "statement"
-            and all(isinstance(it, tree.Command | tree.Projection) for it in clauses)
+            and all(isinstance(it, tree.Command | tree.Projection) for it in self._source)
         ):
             raise _misplaced("TERMINATE can be combined only with SHOW, WITH and RETURN", command)
         bound, self.scope = _command(command, self.scope)
@@ -129,6 +159,13 @@ class _Branch:
     def _clause(self, clause: tree.Clause) -> bound_tree.Clause:
         scope = self.scope
         match clause:
+            case tree.Let(values):
+                bound = [(variable, bind(value, scope)) for variable, value in values]
+                return bound_tree.Projection(
+                    [(scope.declare(name, kind(value, self.info)), value) for name, value in bound]
+                )
+            case tree.Filter(condition):
+                return bound_tree.Filter(conjuncts(bind_condition(condition, scope)))
             case tree.Match():
                 graph = bind_graph(clause.patterns, clause.where, scope)
                 bind_hints(clause.hints, graph, scope)
@@ -164,7 +201,7 @@ class _Branch:
     def _subquery(self, call: tree.CallSubquery) -> bound_tree.Clause:
         scope, info = self.scope, self.info
         if call.batching is not None and self.place != "statement":
-            raise _misplaced("IN TRANSACTIONS cannot be inside a subquery", call)
+            raise _misplaced("IN TRANSACTIONS cannot be inside a subquery or WHEN", call)
         writes_before = info.writes
         info.depth += SUBQUERY_NESTING
         if call.imports is None:
@@ -186,6 +223,11 @@ class _Branch:
             batching = _batching_options(call.batching, scope)
             self._after_batching = _LaterClauses(batching, info, len(self.clauses) + 1)
         return bound_tree.CallSubquery(query, call.optional, batching)
+
+
+def _part_branch(clauses: list[tree.Clause], scope: Scope) -> BoundBranch:
+    branch = _Branch(scope, "part", clauses)
+    return branch.clauses, branch.columns
 
 
 def _ends(clause: tree.Clause) -> bool:
@@ -220,8 +262,8 @@ def _command(command: tree.Command, scope: Scope) -> tuple[list[bound_tree.Claus
     kept = [tree.Item(Variable(f"\0{name}"), name, True) for name in scope.own]
     hidden = {f"\0{name}": slot for name, slot in scope.own.items()}
     inner = Scope(scope.info, scope.own | hidden, scope.outer)
-    for index, (name, kind) in enumerate(procedure.gives.items()):
-        bound.yields.append((inner.shadow(Variable(name), kind), index))
+    for index, (name, given) in enumerate(procedure.gives.items()):
+        bound.yields.append((inner.shadow(Variable(name), given), index))
     items = command.projection.items
     for item in items:
         column = item.expression
@@ -240,13 +282,19 @@ def _command(command: tree.Command, scope: Scope) -> tuple[list[bound_tree.Claus
 def _batching_options(batching: tree.Batching, scope: Scope) -> bound_tree.Batching:
     rows = bind_row_count(batching.rows, scope, "IN TRANSACTIONS")
     assert rows is not None
-    if (concurrency := batching.concurrency) is not None:
-        concurrency = require(bind(concurrency, scope), Kind.INTEGER, scope.info, "CONCURRENT")
-        if slots_of(concurrency):
-            message = "CONCURRENT must be the same for all rows, so it cannot use a variable"
-            raise syntax_error("NonConstantExpression", message, concurrency.start)
+    concurrency = _constant(batching.concurrency, Kind.INTEGER, scope, "CONCURRENT")
+    retry_s = _constant(batching.retry_s, Kind.INTEGER | Kind.FLOAT, scope, "RETRY")
     status = None if batching.status is None else scope.declare(batching.status, Kind.MAP)
-    return bound_tree.Batching(rows, concurrency, batching.on_error, status)
+    return bound_tree.Batching(rows, concurrency, batching.on_error, status, retry_s)
+
+
+def _constant(value: Expression | None, wanted: Kind, scope: Scope, of: str) -> Expression | None:
+    if value is None:
+        return None
+    if slots_of(value := require(bind(value, scope), wanted, scope.info, of)):
+        message = f"{of} must be the same for all rows, so it cannot use a variable"
+        raise syntax_error("NonConstantExpression", message, value.start)
+    return value
 
 
 class _LaterClauses:
@@ -333,17 +381,17 @@ def _deleted(target: Expression, scope: Scope) -> Expression:
 def _nested(expression: Expression, scope: Scope) -> Expression:
     info = scope.info
     first_slot, first_use = len(info.names), len(info.uses)
-    kind, query = _as_query(expression, scope)
+    form, query = _as_query(expression, scope)
     info.depth += SUBQUERY_NESTING
     inner = _query(query, scope.inner(), "expression")
     info.depth -= SUBQUERY_NESTING
     if inner.writes:
         raise _misplaced("a subquery in an expression cannot write: use CALL { … }", expression)
-    if kind == "COLLECT" and len(inner.columns) != 1:
+    if form == "COLLECT" and len(inner.columns) != 1:
         raise _misplaced("COLLECT { … } must return exactly one column", expression)
     outside = sorted({slot for slot in info.uses[first_use:] if slot < first_slot})
     imports: list[Expression] = [Slot(slot, start=expression.start) for slot in outside]
-    return bound_tree.Nested(kind, inner, imports, start=expression.start, end=expression.end)
+    return bound_tree.Nested(form, inner, imports, start=expression.start, end=expression.end)
 
 
 def _as_query(expression: Expression, scope: Scope) -> tuple[str, tree.Query]:

@@ -74,7 +74,7 @@ def set_body(link: Link, body: Graph, groups: list[int], outer: list[Expression]
         link.types = tuple(dict.fromkeys(name for it in steps for name in it.types or ()))
     node_lists = [Slot(it) for it in groups[::2]]
     may_prune = any(isinstance(it, Quantifier) and it.source in node_lists for it in outer)
-    if not may_prune and (each := _on_relationship(body)) is not None:
+    if link.mode == "trail" and not may_prune and (each := _on_relationship(body)) is not None:
         link.each = each
         return
     slots = [steps[0].left, *(slot for it in steps for slot in (it.slot, it.right))]

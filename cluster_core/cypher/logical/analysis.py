@@ -77,8 +77,8 @@ def expressions_of(operator: Operator) -> list[Expression]:
             found = [source]
         case bound_tree.CallProcedure():
             found = [*operator.arguments, operator.where]
-        case CallSubquery(batching=bound_tree.Batching(rows, concurrency)):
-            found = [rows, concurrency]
+        case CallSubquery(batching=bound_tree.Batching(rows, concurrency, retry_s=retry_s)):
+            found = [rows, concurrency, retry_s]
         case _:
             found = list(_in_write(operator))
     return [expression for expression in found if expression is not None]

@@ -49,11 +49,50 @@ class Hint(Placed):
 
 
 @dataclass(slots=True)
+class Search(Placed):
+    """``SEARCH element IN (VECTOR INDEX index FOR vector WHERE … LIMIT limit) SCORE AS score``"""
+
+    element: Variable
+    index: str
+    vector: Expression
+    filter: Expression
+    """A list of conjuncts, each a list of a property's name, an operator and a value."""
+    limit: Expression
+    score: Variable | None
+
+
+@dataclass(slots=True)
 class Match(Clause):
     patterns: list[PathPattern]
     where: Expression | None
     optional: bool = False
     hints: Sequence[Hint] = ()
+    search: Search | None = None
+
+
+@dataclass(slots=True)
+class Part(Clause):
+    """A query in braces, or an operand of ``NEXT``. Only its columns stay in scope."""
+
+    query: Query
+
+
+@dataclass(slots=True)
+class When(Clause):
+    """A conditional query. If there is one more query than conditions, that is the ``ELSE``."""
+
+    conditions: list[Expression]
+    queries: list[Query]
+
+
+@dataclass(slots=True)
+class Let(Clause):
+    values: list[tuple[Variable, Expression]]
+
+
+@dataclass(slots=True)
+class Filter(Clause):
+    condition: Expression
 
 
 @dataclass(slots=True)
@@ -99,6 +138,8 @@ class Projection(Clause):
     skip: Expression | None
     limit: Expression | None
     where: Expression | None
+    group_by: list[Expression] | None = None
+    """None if the grouping keys are implicit."""
 
 
 @dataclass(slots=True)
@@ -175,6 +216,8 @@ class Batching:
     """None for ``CONCURRENT`` without a number."""
     on_error: str = "FAIL"
     status: Variable | None = None
+    retry_s: Expression | None = None
+    """The duration of ``ON ERROR RETRY``, after which ``on_error`` applies."""
 
 
 @dataclass(slots=True)

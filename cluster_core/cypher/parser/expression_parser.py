@@ -34,8 +34,18 @@ _NORMAL_FORMS: Final = ("NFC", "NFD", "NFKC", "NFKD")
 _AFTER_IS: Final = ("NOT", "NULL", "TYPED", ":", "NORMALIZED", *_NORMAL_FORMS)
 _CASE_OPERATORS: Final = ("=", "<>", "<", "<=", ">", ">=", "=~")
 _TRIMS: Final = {"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}
+_ALL_REDUCE_NESTING: Final = 6
 _AFTER_VARIABLE: Final = frozenset((*_LEVELS, ")", ",", ".", "[", "{", ":"))
 _ONLY_AFTER_OPERAND: Final = frozenset((".", ":", "=", "<>", "<", "<=", ">", ">=", "*", "END"))
+_AFTER_EXPRESSION: Final = frozenset(
+    f"""{" ".join(_LEVELS)} AS ASC ASCENDING CALL CREATE DELETE DESC DESCENDING DETACH ELSE END
+    FILTER FINISH FOR FOREACH INSERT LET LIMIT LOAD MATCH MERGE NEXT NODETACH OFFSET ON OPTIONAL
+    REMOVE RETURN SEARCH SET SHOW SKIP TERMINATE THEN UNION UNWIND USE WHEN WHERE WITH""".split()
+)
+"""The words that can follow a condition, other than those before ``BY``."""
+_SPECIAL_FORMS: Final = frozenset(
+    ("ALL", "ANY", "NONE", "SINGLE", "REDUCE", "ALLREDUCE", "EXISTS", "PROPERTY_EXISTS")
+)
 _AFTER_CASE_SUBJECT: Final = frozenset(("WHEN", "THEN", "ELSE", "CASE", ",", ")", "]", "}", END))
 """The search for the ``WHEN`` of a ``CASE`` ends at these."""
 
@@ -101,9 +111,19 @@ class ExpressionParser(PatternParser):
             form = "NFC" if self.key == "NORMALIZED" else self.take().key
             self.expect("NORMALIZED")
             test = expressions.IsNormalized(operand, form)
+        elif self._accept_labeled() or isinstance(operand, expressions.Variable):
+            test = expressions.label_predicate(operand, self.label_expression())
         else:
-            raise self.unexpected("`NULL`, `::`, `TYPED` or `NORMALIZED`")
+            raise self.unexpected("`NULL`, `::`, `TYPED`, `NORMALIZED` or `LABELED`")
         return expressions.Unary("NOT", self.placed(test, operand.start)) if is_negated else test
+
+    def _accept_labeled(self) -> bool:
+        """Consume ``LABELED``, unless it is itself the label."""
+        if self.key != "LABELED":
+            return False
+        label, following = self.tokens[self.position + 1 : self.position + 3]
+        is_label = label.is_name and label.key not in _AFTER_EXPRESSION and following.key != "BY"
+        return (is_label or label.key in ("!", "(", "$")) and self.accept("LABELED")
 
     def _comparisons(self, left: Expression) -> Expression:
         """``a < b < c`` is ``a < b AND b < c``."""
@@ -133,6 +153,7 @@ class ExpressionParser(PatternParser):
             return self.placed(expressions.label_predicate(subject, self.labels()), start)
         is_variable = isinstance(subject, expressions.Variable)
         if is_variable and self.keys[self.position + 1] not in _AFTER_IS and self.accept("IS"):
+            self._accept_labeled()
             return self.placed(expressions.label_predicate(subject, self.label_expression()), start)
         return subject
 
@@ -244,13 +265,21 @@ class ExpressionParser(PatternParser):
         """Parse a construct that only looks like a function call, or return None."""
         if key in SHORTEST:
             return expressions.ShortestPath(self.path())
-        if key not in ("ALL", "ANY", "NONE", "SINGLE", "REDUCE", "EXISTS"):
+        if key not in _SPECIAL_FORMS:
             return None
         opening = self.position + 1
         self.position += 2
         found: Expression
         if key == "REDUCE":
             found = self._reduce(opening)
+        elif key == "ALLREDUCE":
+            self.descend(_ALL_REDUCE_NESTING)
+            reduction = self._reduce(opening)
+            self.expect(",")
+            found = _all_reduce(reduction, self.expression())
+            self.depth -= _ALL_REDUCE_NESTING
+        elif key == "PROPERTY_EXISTS":
+            found = self._property_exists()
         elif key == "EXISTS":
             found = self.expression()
             if isinstance(found, expressions.PatternPredicate):
@@ -264,12 +293,19 @@ class ExpressionParser(PatternParser):
         self.expect(")")
         return found
 
+    def _property_exists(self) -> Expression:
+        element = self.variable()
+        self.expect(",")
+        value = expressions.Property(element, self.name("the name of a property"))
+        tests = [expressions.Unary("IS NOT NULL", it) for it in (element, value)]
+        return expressions.Case(None, [tests[0]], [tests[1]], None)
+
     def iteration(self) -> tuple[expressions.Variable, Expression]:
         variable = self.variable()
         self.expect("IN")
         return variable, self.expression()
 
-    def _reduce(self, opening: int) -> Expression:
+    def _reduce(self, opening: int) -> expressions.Reduce:
         self._reserve_bar(opening)
         accumulator = self.variable()
         self.expect("=")
@@ -404,10 +440,27 @@ class ExpressionParser(PatternParser):
         self.descend(SUBQUERY_NESTING)
         start = self.token.start
         if self.key in PATH_OPENERS or self.keys[self.position + 1] == "=":
-            match = self.placed(Match(self.separated(self.path), self.where()), start)
+            match = self.placed(Match(self.paths(), self.where()), start)
             query = self.placed(Query([[match]]), start)
         else:
             query = self.query()
         self.depth -= SUBQUERY_NESTING
         self.expect("}")
         return Subquery(kind, query)
+
+
+def _all_reduce(reduction: expressions.Reduce, condition: Expression) -> Expression:
+    """Rewrite ``allReduce`` as a reduction to a pair of the accumulator and the verdict so far."""
+
+    def item(pair: Expression, index: int) -> Expression:
+        return expressions.Subscript(pair, expressions.Constant(index))
+
+    state, accumulator = expressions.Variable(""), reduction.accumulator
+    verdict = expressions.Connective("AND", [item(state, 1), condition])
+    values: Expression = expressions.ListOf([item(state, 0)])
+    for result in (reduction.step, expressions.ListOf([accumulator, verdict])):
+        values = expressions.Comprehension(accumulator, values, None, result)
+    is_decided = expressions.Unary("NOT", item(state, 1))
+    step = expressions.Case(None, [is_decided], [state], item(values, 0))
+    initial = expressions.ListOf([reduction.initial, expressions.Constant(True)])
+    return item(expressions.Reduce(state, initial, reduction.variable, reduction.source, step), 1)

@@ -14,6 +14,8 @@ from cluster_core.cypher.type_specs import TypeSpec
 from cluster_core.cypher.values import Kind
 
 Direction = Literal["out", "in", "both"]
+PathMode = Literal["trail", "walk", "acyclic"]
+"""A trail repeats no relationship, and an acyclic path no node. A walk may repeat both."""
 E = TypeVar("E", bound="Expression")
 
 
@@ -354,8 +356,8 @@ class QuantifiedPattern(RelationshipPattern):
 class Selector:
     """A path selector: keeps the ``count`` shortest paths between each pair of end nodes."""
 
-    count: int | None
-    """None for ``ALL``."""
+    count: int | str | None
+    """A number or the name of a parameter; None for ``ALL``."""
     groups: bool = False
     """``count`` is a number of lengths, and all paths of those lengths are kept."""
 
@@ -372,6 +374,7 @@ class PathPattern(Placed):
     """The ``p`` of ``(p = … WHERE …)``."""
     where: Expression | None = None
     """A condition inside the pattern's parentheses. It applies before the selector."""
+    mode: PathMode = "trail"
 
 
 @dataclass(slots=True)

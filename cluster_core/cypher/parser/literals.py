@@ -12,6 +12,7 @@ import json
 import re
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from functools import reduce
+from itertools import chain
 from operator import or_
 from typing import Final, NamedTuple
 
@@ -142,6 +143,11 @@ def _in_clauses(parts: Iterable[clauses.Clause | clauses.Change]) -> _Candidates
             case clauses.Match(patterns, where):
                 yield from _in_patterns(patterns, are_searched=True)
                 yield from _in_condition(where)
+                yield from _in_values([part.search.vector] if part.search else [])
+            case clauses.Filter(condition):
+                yield from _in_condition(condition)
+            case clauses.When(queries=queries):
+                yield from chain.from_iterable(map(_in_query, queries))
             case clauses.Create(patterns):
                 yield from _in_patterns(patterns, are_searched=False)
             case clauses.Merge(pattern, on_create, on_match):
@@ -153,7 +159,7 @@ def _in_clauses(parts: Iterable[clauses.Clause | clauses.Change]) -> _Candidates
                 yield from _in_values([value])
             case clauses.Unwind(source):
                 yield from _in_values([source])
-            case clauses.CallSubquery(query):
+            case clauses.CallSubquery(query) | clauses.Part(query):
                 yield from _in_query(query)
             case clauses.CallProcedure(name, list(arguments)) if name.startswith("db.index."):
                 yield from _in_values(arguments)

@@ -1,4 +1,4 @@
-"""Statement parser: queries, their clauses, and schema commands.
+"""Statement parser: the clauses of queries, and schema commands.
 
 The grammar is openCypher's, plus common Neo4j extensions: ``FOREACH``, subqueries, label
 expressions, indexes and constraints.
@@ -13,7 +13,8 @@ from typing import Final, Literal
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser.administration import administration_command, shown_administration
-from cluster_core.cypher.parser.clauses import Change, Clause, Query, Statement
+from cluster_core.cypher.parser.batching import batching_options
+from cluster_core.cypher.parser.clauses import Change, Clause, Statement
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import (
     Constant,
@@ -28,13 +29,12 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.parser.lexer import END, STRING, TOKENS_MAX
 from cluster_core.cypher.parser.preamble import preamble, use_clause
+from cluster_core.cypher.parser.query_parser import QueryParser
 from cluster_core.cypher.parser.schema_parser import schema_command, shown, shown_schema
+from cluster_core.cypher.parser.search_clause import search_clause
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING, TokenStream
 
-__all__ = ["ROWS_PER_TRANSACTION", "parse", "parse_expression"]
-
-ROWS_PER_TRANSACTION: Final = 1000
-"""The default batch size of ``IN TRANSACTIONS``."""
+__all__ = ["parse", "parse_expression"]
 
 _ORIGINS: Final = {("ALL",): None, ("BUILT", "IN"): True, ("USER", "DEFINED"): False}
 
@@ -53,10 +53,7 @@ def parse_expression(text: str) -> Expression:
     return expression
 
 
-class _Parser(ExpressionParser):
-    _use: str | None = None
-    _inner_use: str | None = None
-
+class _Parser(QueryParser):
     def statement(self) -> Statement:
         mode = preamble(self)
         self._use = use_clause(self)
@@ -68,30 +65,8 @@ class _Parser(ExpressionParser):
             raise self.unexpected("a clause or the end")
         return Statement(body, mode, self._use, self._inner_use)
 
-    def _inner_use_clause(self) -> None:
-        start = self.token.start
-        if (name := use_clause(self)) is not None:
-            if name != (self._use or self._inner_use or name):
-                raise syntax_error(
-                    "UnsupportedFeature", "a statement can use only one database", start
-                )
-            self._inner_use = name
-
-    def query(self) -> Query:
-        start = self.token.start
-        query = Query([self._clauses()])
-        while self.accept("UNION"):
-            distinct = self.accept("DISTINCT") or not self.accept("ALL")
-            if len(query.branches) > 1 and distinct != query.distinct:
-                message = "UNION and UNION ALL cannot be mixed: put one of them in CALL { … }"
-                raise self.refusal(message, "InvalidClauseComposition")
-            query.distinct = distinct
-            query.branches.append(self._clauses())
-        return self.placed(query, start)
-
     def _clauses(self) -> list[Clause]:
         clauses: list[Clause] = []
-        self._inner_use_clause()
         while read := _CLAUSES.get(self.key):
             start = self.token.start
             clauses.append(self.placed(read(self), start))
@@ -111,8 +86,29 @@ class _Parser(ExpressionParser):
 
     def _match(self) -> tree.Match:
         self.take()
-        patterns, hints = self.separated(self.path), _hints(self)
-        return tree.Match(patterns, self.where(), hints=hints)
+        patterns, hints, search = self.paths(), _hints(self), search_clause(self)
+        where = self.where()
+        return tree.Match(patterns, where, hints=hints, search=search or search_clause(self))
+
+    def _for(self) -> Clause:
+        self.take()
+        variable, source = self.iteration()
+        return tree.Unwind(source, variable)
+
+    def _let(self) -> Clause:
+        self.take()
+        return tree.Let(self.separated(self._definition))
+
+    def _definition(self) -> tuple[Variable, Expression]:
+        variable = self.variable()
+        self.expect("=")
+        return variable, self.expression()
+
+    def _filter(self) -> Clause:
+        self.take()
+        if self.token.text not in self.variables:
+            self.accept("WHERE")
+        return tree.Filter(self.expression())
 
     def _unwind(self) -> Clause:
         self.take()
@@ -123,12 +119,24 @@ class _Parser(ExpressionParser):
     def _projection_clause(self) -> tree.Projection:
         final = self.take().key == "RETURN"
         distinct = self.accept("DISTINCT")
+        is_quantifier = self.sees("ALL", "(") and self.keys[self.position + 3] == "IN"
+        if not (distinct or is_quantifier or self.token.text in self.variables):
+            self.accept("ALL")
         everything = self.accept("*")
         items = self.separated(self._item) if not everything or self.accept(",") else []
         _name_map_projections(items, keeps_variables=final and everything)
-        order, skip, limit = self._order_and_limits()
+        keys, (order, skip, limit) = self._group_by(items), self._order_and_limits()
         where = None if final else self.where()
-        return tree.Projection(final, distinct, everything, items, order, skip, limit, where)
+        return tree.Projection(final, distinct, everything, items, order, skip, limit, where, keys)
+
+    def _group_by(self, items: list[tree.Item]) -> list[Expression] | None:
+        if not self.accept("GROUP", "BY"):
+            return None
+        if self.token.text not in self.variables and self.accept("ALL"):
+            return None
+        columns = {item.name: item.expression for item in items}
+        keys = [] if self.accept("(", ")") else self.separated(self.expression)
+        return [columns.get(key.name, key) if isinstance(key, Variable) else key for key in keys]
 
     def _order_and_limits(self) -> tuple[list[tree.SortKey], Expression | None, Expression | None]:
         order = []
@@ -211,6 +219,7 @@ class _Parser(ExpressionParser):
         self.descend(SUBQUERY_NESTING)
         variable, source = self.iteration()
         self.expect("|")
+        self._inner_use_clause()
         clauses = self._clauses()
         self.depth -= SUBQUERY_NESTING
         self.expect(")")
@@ -229,38 +238,7 @@ class _Parser(ExpressionParser):
         query = self.query()
         self.depth -= SUBQUERY_NESTING
         self.expect("}")
-        return tree.CallSubquery(query, imports, False, self._batching())
-
-    def _batching(self) -> tree.Batching | None:
-        if not self.accept("IN"):
-            return None
-        batching = tree.Batching(Constant(ROWS_PER_TRANSACTION), Constant(1))
-        if self.key not in ("TRANSACTIONS", "TRANSACTION", END):
-            batching.concurrency = None if self.key == "CONCURRENT" else self.expression()
-            self.expect("CONCURRENT")
-        self.expect("TRANSACTIONS")
-        options = {"OF", "ON", "REPORT"}
-        while self.key in options:
-            options.remove(self.key)
-            self._batching_option(batching)
-        if batching.status is not None and batching.on_error == "FAIL":
-            message = "REPORT STATUS needs ON ERROR CONTINUE or ON ERROR BREAK"
-            raise syntax_error("InvalidClauseComposition", message, batching.status.start)
-        return batching
-
-    def _batching_option(self, batching: tree.Batching) -> None:
-        if self.accept("OF"):
-            batching.rows = self.expression()
-            if not self.accept("ROW"):
-                self.expect("ROWS")
-        elif self.accept("ON"):
-            self.expect("ERROR")
-            if self.key not in ("CONTINUE", "BREAK", "FAIL"):
-                raise self.unexpected("`CONTINUE`, `BREAK` or `FAIL`")
-            batching.on_error = self.take().key
-        else:
-            self.expect("REPORT", "STATUS", "AS")
-            batching.status = self.variable()
+        return tree.CallSubquery(query, imports, False, batching_options(self))
 
     def _call_procedure(self) -> tree.CallProcedure:
         name = ".".join(self.separated(lambda: self.name("the name of a procedure"), "."))
@@ -280,13 +258,7 @@ class _Parser(ExpressionParser):
         if listing := shown_schema(self) or _shown_routines(self) or shown_administration(self):
             return self._command(*listing)
         subject = shown(self)
-        has_ids = subject in ("transactions", "settings") and self.key not in (
-            END,
-            ";",
-            "YIELD",
-            "WHERE",
-            *_CLAUSES,
-        )
+        has_ids = subject in ("transactions", "settings") and self.key not in _AFTER_SUBJECT
         return self._command(subject, [self._transaction_ids()] if has_ids else [])
 
     def _terminate(self) -> Clause:
@@ -423,6 +395,9 @@ _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
     "MATCH": _Parser._match,
     "OPTIONAL": _Parser._optional,
     "UNWIND": _Parser._unwind,
+    "FOR": _Parser._for,
+    "LET": _Parser._let,
+    "FILTER": _Parser._filter,
     "LOAD": _load_csv,
     "WITH": _Parser._projection_clause,
     "RETURN": _Parser._projection_clause,
@@ -441,3 +416,5 @@ _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
     "SHOW": _Parser._show,
     "TERMINATE": _Parser._terminate,
 }
+_AFTER_SUBJECT: Final = {END, ";", "YIELD", "WHERE", *_CLAUSES} - {"FOR", "LET", "FILTER"}
+"""After ``SHOW TRANSACTIONS``, any other word is a variable with the ids."""

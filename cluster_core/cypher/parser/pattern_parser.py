@@ -29,8 +29,11 @@ SHORTEST: Final[dict[str, Literal["one", "all"]]] = {
     "SHORTESTPATH": "one",
     "ALLSHORTESTPATHS": "all",
 }
-PATH_OPENERS: Final = frozenset(("(", "ALL", "ANY", "SHORTEST", *SHORTEST))
-"""The tokens that can begin a path pattern without a variable."""
+_PATH_MODES: Final = ("WALK", "TRAIL", "ACYCLIC")
+PATH_OPENERS: Final = frozenset(
+    ("(", "ALL", "ANY", "SHORTEST", *SHORTEST, *_PATH_MODES, "DIFFERENT", "REPEATABLE")
+)
+"""The tokens that can begin the patterns of a ``MATCH``, other than a variable."""
 _LABEL_NESTING: Final = 2
 _PATH_NESTING: Final = 3
 
@@ -66,9 +69,23 @@ class PatternParser(TokenStream, ABC):
         at = (self.closing.get(at + 1, at) if keys[at + 1] == "[" else at) + 1
         return keys[at] == "-" and keys[at + 1] in ("(", ">")
 
-    def path(self) -> PathPattern:
+    def paths(self) -> list[PathPattern]:
+        """Parse the match mode and the patterns of a ``MATCH``."""
+        is_repeatable = self._accept_match_mode("REPEATABLE", "ELEMENT")
+        if not is_repeatable:
+            self._accept_match_mode("DIFFERENT", "RELATIONSHIP")
+        return self.separated(lambda: self.path(is_repeatable=is_repeatable))
+
+    def _accept_match_mode(self, adjective: str, noun: str) -> bool:
+        return (
+            self.accept(adjective, f"{noun}S")
+            or self.accept(adjective, noun, "BINDINGS")
+            or self.accept(adjective, noun)
+        )
+
+    def path(self, *, is_repeatable: bool = False) -> PathPattern:
         start = self.token.start
-        variable = None
+        variable, mode = None, "WALK"
         if self.keys[self.position + 1] == "=":
             variable = self.variable()
             self.take()
@@ -78,36 +95,51 @@ class PatternParser(TokenStream, ABC):
             path = self._concatenation()
             self.expect(")")
         else:
-            selector = self._selector()
+            selector, mode = self._prefix()
             path = self._concatenation()
             path.selector = selector
+        if is_repeatable and (shortest or mode != "WALK"):
+            other = "shortestPath()" if shortest else mode
+            raise _invalid(f"REPEATABLE ELEMENTS cannot be combined with {other}", start)
+        if is_repeatable or mode == "ACYCLIC":
+            path.mode = "walk" if is_repeatable else "acyclic"
         if path.inner_variable is not None and path.selector is None:
             message = "a path variable in parentheses needs a selector: write p = (…)"
             raise _invalid(message, path.inner_variable.start)
         path.variable, path.shortest = variable, shortest
         return self.placed(path, start)
 
-    def _selector(self) -> Selector | None:
-        """``ANY k`` is read as ``SHORTEST k``, which is one of its valid answers."""
+    def _prefix(self) -> tuple[Selector | None, str]:
+        """Parse the selector and the path mode.
+
+        ``ANY k`` is read as ``SHORTEST k``, which is one of its valid answers.
+        """
         if self.key not in ("ALL", "ANY", "SHORTEST"):
-            return None
+            return None, self._path_mode() if self.key in _PATH_MODES else "WALK"
         word = self.take().key
         is_shortest = word != "SHORTEST" and self.accept("SHORTEST")
         count = None if is_shortest or word == "ALL" else self._path_count()
-        if not self.accept("PATH"):
-            self.accept("PATHS")
+        mode = self._path_mode()
         if word == "ALL":
-            return Selector(1, groups=True) if is_shortest else Selector(None)
+            return Selector(1, groups=True) if is_shortest else Selector(None), mode
         groups = word == "SHORTEST" and (self.accept("GROUP") or self.accept("GROUPS"))
         if word == "SHORTEST" and count is None and not groups:
             raise self.unexpected("a number of paths, as in SHORTEST 1")
-        return Selector(count or 1, groups)
+        return Selector(1 if count is None else count, groups), mode
 
-    def _path_count(self) -> int | None:
-        if self.key not in (NUMBER, "-", PARAMETER):
+    def _path_mode(self) -> str:
+        mode = self.take().key if self.key in _PATH_MODES else "WALK"
+        if not self.accept("PATH"):
+            self.accept("PATHS")
+        return mode
+
+    def _path_count(self) -> int | str | None:
+        if self.key == PARAMETER:
+            return self.take().text
+        if self.key not in (NUMBER, "-"):
             return None
         if self.key != NUMBER or not isinstance(count := number_of(self.token), int) or not count:
-            raise self.refusal("the number of paths must be a positive integer literal")
+            raise self.refusal("the number of paths must be a positive integer or a parameter")
         self.take()
         return count
 

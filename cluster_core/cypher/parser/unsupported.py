@@ -7,14 +7,16 @@ error message.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import product
+from itertools import pairwise, product
 from typing import Final
 
-from cluster_core.cypher.parser.lexer import PARAMETER
+from cluster_core.cypher.parser.lexer import PARAMETER, STRING
 
 __all__ = ["advice_at", "advice_on"]
 
 _BEGINNING: Final = ""
+_NO_VECTORS: Final = "Cypher 25's VECTOR type is not supported: use a list of numbers"
+_NO_UUIDS: Final = "Cypher 25's UUID type is not supported: use a string, such as randomUUID()"
 
 _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "write CREATE INDEX FOR (n:Label) ON (n.key), or CREATE CONSTRAINT FOR (n:Label) REQUIRE n.key"
@@ -25,19 +27,34 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     ),
     "write CALL { … } IN TRANSACTIONS after LOAD CSV": (("USING", "PERIODIC"),),
     "a label or type from a parameter is written :$($name)": ((":", PARAMETER),),
-    "GROUP BY is implicit: an aggregate groups by the other columns": (("GROUP", "BY"),),
+    "GROUP BY follows the columns of RETURN or WITH": (("GROUP", "BY"),),
+    _NO_VECTORS: tuple(product((":", "TYPED", "<", "|"), ("VECTOR",))),
+    _NO_UUIDS: tuple(product((":", "TYPED", "<", "|"), ("UUID",))),
+    "Cypher 25's graph types are not supported: write CREATE CONSTRAINT": (("CURRENT", "GRAPH"),),
+    "Cypher 25's string interpolation is not supported: join the parts with +": (("S", STRING),),
+    "DEFAULT LANGUAGE is not supported: Cypher 25 needs no prefix": (("DEFAULT", "LANGUAGE"),),
+    "DISJOINT BY is not supported: leave it out, as batches that conflict are retried": (
+        ("DISJOINT", "BY"),
+    ),
+    "Cypher 25's authorization rules are not supported: grant roles to users": (
+        *product(("AUTH",), ("RULE", "RULES")),
+    ),
     "write NOT x IN list": (("NOT", "IN"),),
     "use `=` for equality": (("=", "="),),
 }
 _BY_KEYS: Final = {keys: advice for advice, phrases in _PHRASES.items() for keys in phrases}
 
 _NAMES: Final = {
-    "apoc.periodic.": "use apoc.periodic.iterate(), or CALL { … } IN TRANSACTIONS",
+    "apoc.periodic.": "use apoc.periodic.iterate() or commit(), or CALL { … } IN TRANSACTIONS",
+    "apoc.trigger.": "triggers are not supported: use the change feed, or db.cdc.query()",
     "apoc.load.": "use apoc.load.json(), LOAD CSV or `kotoba import`",
     "apoc.": "only a part of APOC is available; SHOW FUNCTIONS and SHOW PROCEDURES list it",
     **dict.fromkeys(("gds.alpha.", "gds.beta."), "leave out the tier; CALL gds.list() lists GDS"),
     "gds.": "only a part of GDS is available; CALL gds.list() lists it",
     "genai.": "compute embeddings in the application, and pass them as parameters",
+    "ai.": "Cypher 25's ai.* is not supported: call the model from the application",
+    **dict.fromkeys(("vector(", "vector_"), _NO_VECTORS),
+    **dict.fromkeys(("uuid(", "uuid."), _NO_UUIDS),
     "graph.": "there are no composite databases",
     "dbms.security.": "write a command, such as CREATE USER, ALTER USER or SHOW USERS",
     "distance": "write point.distance()",
@@ -55,14 +72,12 @@ _NAMES: Final = {
 
 
 def advice_at(keys: Sequence[str], position: int) -> str:
-    """Return the hint for the token at ``position``, paired with the previous or next token."""
-    before = keys[position - 1] if position else _BEGINNING
-    advice = _BY_KEYS.get((before, keys[position])) or _BY_KEYS.get(
-        (keys[position], keys[position + 1])
-    )
-    return f": {advice}" if advice else ""
+    """Return the hint for a pair of tokens that includes the one at ``position``, or follows it."""
+    near = [keys[position - 1] if position else _BEGINNING, *keys[position : position + 3]]
+    return next((f": {_BY_KEYS[pair]}" for pair in pairwise(near) if pair in _BY_KEYS), "")
 
 
 def advice_on(name: str) -> str:
     """Return the hint for an unknown function or procedure, by the prefix of its name."""
-    return next((f": {advice}" for begin, advice in _NAMES.items() if name.startswith(begin)), "")
+    call = f"{name}("
+    return next((f": {advice}" for begin, advice in _NAMES.items() if call.startswith(begin)), "")

@@ -460,6 +460,7 @@ class GraphPlanner:
             backwards,
             *(link.length or (1, 1)),
             tuple(conditions),
+            link.mode,
         )
         self.walked.append(link)
         return way
@@ -578,6 +579,8 @@ class GraphPlanner:
         spread_min = 0 if way.least <= step else _PRUNED_STEPS_MIN * step
         if not self.demand.distinct or self._overlaps_later(link):
             return False
+        if link.mode == "walk" and (link.direction == "both" or max(step, way.least) > 1):
+            return False  # a walk may be the only way to an end
         if way.most is not None and way.most < max(way.least + spread_min, 1):
             return False
         each = Graph(links=[link]).link_conditions
@@ -663,7 +666,7 @@ class GraphPlanner:
 
 
 def _overlap(one: Link, other: Link) -> bool:
-    if one.clause != other.clause:
+    if one.clause != other.clause or one.mode == "walk":
         return False
     return one.types is None or other.types is None or not {*one.types}.isdisjoint(other.types)
 

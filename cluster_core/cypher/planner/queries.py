@@ -423,7 +423,8 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Deman
         size = amount_of(batching.rows, "IN TRANSACTIONS", builder)
         assert size is not None
         concurrency = optional_evaluator(batching.concurrency, builder)
-        stage = partial(InTransactions, application, batching, size, concurrency)
+        retry = optional_evaluator(batching.retry_s, builder)
+        stage = partial(InTransactions, application, batching, size, concurrency, retry)
         builder.add("InTransactions", "", stage)
 
 

@@ -85,6 +85,7 @@ class _SelectionPlanner:
         stage = partial(
             SelectPaths,
             selector,
+            links[0].mode,
             segments,
             self._test(),
             near,
@@ -95,7 +96,8 @@ class _SelectionPlanner:
         )
         builder.rows *= 1 if closes else counts[far]
         details = ", ".join(statement.formatter.link(it, backwards=backwards) for it in graph.links)
-        details = f"SHORTEST {selector.count}{' GROUPS' * selector.groups} {details}"
+        count = f"${selector.count}" if isinstance(selector.count, str) else selector.count
+        details = f"SHORTEST {count}{' GROUPS' * selector.groups} {details}"
         binds = sorted(self.unbound - {path.slot for path in graph.paths})
         builder.add("SelectPaths", details, stage, binds=binds)
         self.plan(self._paths_with(graph.post_filters), builder, Demand())

@@ -14,6 +14,7 @@ from cluster_core.columns.arrays import Array
 from cluster_core.columns.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.parser.expressions import PathMode
 from cluster_core.cypher.runtime.context import READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.vectors import Nodes, Scalar, Vector
@@ -51,6 +52,7 @@ class HopSpec:
     least: int = 1
     most: int | None = 1
     each: tuple[tuple[int, Evaluator], ...] = ()
+    mode: PathMode = "trail"
 
     def walked(self, row: Row) -> set[bytes]:
         """Return the keys of the relationships in ``others``."""

@@ -49,6 +49,8 @@ class InTransactions(BlockingStage):
     batching: Batching
     size: Amount
     concurrency: Evaluator | None
+    retry: Evaluator | None
+    _retry_s: float = 0.0
     _bounds: tuple[int, int] | None = None
     _window: deque[_Started] = field(default_factory=deque)
     _has_failed: bool = False
@@ -94,6 +96,10 @@ class InTransactions(BlockingStage):
                 wanted = await self.concurrency.value(self.run, self.seed)
                 if type(wanted) is not int or not wanted:
                     raise argument_error("CONCURRENT takes an integer other than 0")
+            if self.retry is not None:
+                self._retry_s = await self.retry.value(self.run, self.seed)
+                if type(self._retry_s) not in (int, float) or not self._retry_s >= 0:
+                    raise argument_error("RETRY takes a number of seconds that is not negative")
             self._bounds = size, max(1, min(wanted, most) if wanted > 0 else most + wanted)
         return self._bounds
 
@@ -102,7 +108,8 @@ class InTransactions(BlockingStage):
         self._has_failed |= any(one.has_failed for one in self._window)
         outcome = None
         if not self._has_failed or self.batching.on_error == "CONTINUE":
-            outcome = self.run.store.start_batch(partial(self._apply, full.rows), len(full.rows))
+            work = partial(self._apply, full.rows)
+            outcome = self.run.store.start_batch(work, len(full.rows), self._retry_s)
         self._window.append(_Started(full, outcome))
 
     async def _apply(self, rows: Rows, store: Store) -> Rows:

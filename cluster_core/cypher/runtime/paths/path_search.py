@@ -31,10 +31,10 @@ from cluster_core.cypher.runtime.context import (
     emptying,
 )
 from cluster_core.cypher.runtime.paths.distances import Distances
-from cluster_core.cypher.runtime.paths.repeat import EDGE_BYTES, Edge, Step
+from cluster_core.cypher.runtime.paths.repeat import EDGE_BYTES, Edge, Step, ends_of
 from cluster_core.cypher.runtime.pipeline import batched
 
-__all__ = ["Segment", "ShortestTrails", "StateGraph", "Suffix"]
+__all__ = ["SEARCHES", "Segment", "StateGraph", "Suffix"]
 
 _STATE_BYTES: Final = 400
 _ENTRY_BYTES: Final = 300
@@ -316,6 +316,42 @@ class ShortestTrails:
             return None
         finally:
             run.passing_bytes = passing
+
+
+class _ShortestAcyclicPaths(ShortestTrails):
+    """Gives up a partial trail that has a cycle. It may still list trails that have one."""
+
+    async def _shortest_walk(self, suffix: Suffix, used: set[Edge]) -> tuple[int, list[int]] | None:
+        if used and len(ends_of(used)) <= len(used):
+            return None
+        return await super()._shortest_walk(suffix, used)
+
+
+class _ShortestWalks(ShortestTrails):
+    """Every partial walk can be completed, so the length of its branch is exact."""
+
+    async def take(self, length: int, most: int) -> list[Suffix]:
+        found: list[Suffix] = []
+        while self.bound == length and len(found) < most:
+            _, _, branch = heappop(self._heap)
+            assert isinstance(branch, _Branch)
+            self._keep(-_size_of(branch))
+            self._branch(length, branch.suffix, branch.first + 1, None)
+            longer = branch.suffix.after(self._graph.arrivals[branch.suffix.state][branch.first])
+            if longer.state == _ORIGIN:
+                found.append(longer)
+            else:
+                self._branch(length, longer, 0, None)
+            await self._graph.run.spend(5)
+        return found
+
+
+SEARCHES: Final = {
+    "trail": ShortestTrails,
+    "acyclic": _ShortestAcyclicPaths,
+    "walk": _ShortestWalks,
+}
+"""The search for each path mode."""
 
 
 def _size_of(entry: _Branch | _Completion) -> int:

@@ -17,7 +17,7 @@ from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, flow_batches
 from cluster_core.cypher.runtime.vectors import Vector
 from cluster_core.cypher.values import Relationship
 
-__all__ = ["EDGE_BYTES", "Edge", "Repeat", "Step", "barred_edges", "relationships_of"]
+__all__ = ["EDGE_BYTES", "Edge", "Repeat", "Step", "barred_edges", "ends_of", "relationships_of"]
 
 Edge: TypeAlias = tuple[EntityId, str, EntityId, EntityId]
 """A relationship's id, type, source and target. Unlike an element, it never holds a record."""
@@ -35,6 +35,10 @@ def relationships_of(run: ExecutionContext, edges: Iterable[Edge]) -> list[Relat
 
 def _edge_of(relationship: Relationship) -> Edge:
     return relationship.id, relationship.type, relationship.source.id, relationship.target.id
+
+
+def ends_of(edges: Iterable[Edge]) -> set[EntityId]:
+    return {node for edge in edges for node in edge[2:]}
 
 
 def barred_edges(way: HopSpec, row: Row) -> Iterator[Edge]:
@@ -98,7 +102,7 @@ class _Trail(NamedTuple):
 
 @dataclass
 class Repeat(InterleavingStage):
-    """Enumerates trails depth first, in batches that bound memory and share their reads."""
+    """Enumerates paths depth first, in batches that bound memory and share their reads."""
 
     way: HopSpec
     step: Step
@@ -127,12 +131,14 @@ class Repeat(InterleavingStage):
         starts = ((it.row, it.node) for it in trails)
         async with aclosing(self.step.matches(self.run, starts)) as batches:
             async for matches in batches:
-                before, owner, used = len(longer), None, set[Edge]()
+                before, owner, used, visited = len(longer), None, set[Edge](), set[EntityId]()
                 for index, far, edges in sorted(matches, key=lambda it: it[0]):
-                    if (trail := trails[index]) is not owner:
+                    if (trail := trails[index]) is not owner and self.way.mode != "walk":
                         owner, used = trail, {*trail.edges(), *barred_edges(self.way, trail.row)}
+                        if self.way.mode == "acyclic":
+                            visited = {trail.node, *ends_of(trail.edges())}
                         await self.run.spend(2 + len(used) // 4)
-                    if used.isdisjoint(edges):
+                    if used.isdisjoint(edges) and far not in visited:
                         longer.append(
                             _Trail(trail.row, far, trail.length + len(edges), edges, trail)
                         )

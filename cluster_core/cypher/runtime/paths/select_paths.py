@@ -14,13 +14,14 @@ from cluster_core.columns.read_log import Lists
 from cluster_core.columns.traversal import Traversal
 from cluster_core.common.large_heaps import finish_later
 from cluster_core.common.types import EntityId
-from cluster_core.cypher.parser.expressions import Selector
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.parser.expressions import PathMode, Selector
 from cluster_core.cypher.runtime.context import BATCH, Row, Rows
 from cluster_core.cypher.runtime.operators.hops import with_nodes
 from cluster_core.cypher.runtime.paths.distances import Distances
 from cluster_core.cypher.runtime.paths.path_search import (
+    SEARCHES,
     Segment,
-    ShortestTrails,
     StateGraph,
     Suffix,
 )
@@ -32,6 +33,7 @@ from cluster_core.cypher.runtime.pipeline import (
     Stage,
     flow,
 )
+from cluster_core.cypher.values import kind_of
 
 __all__ = ["SelectPaths"]
 
@@ -62,6 +64,7 @@ class SelectPaths(Stage):
     """Grows the search only while some partition lacks paths."""
 
     selector: Selector
+    mode: PathMode
     segments: list[Segment]
     test: Pipeline
     """The conditions on a whole path."""
@@ -77,6 +80,15 @@ class SelectPaths(Stage):
     _graph: StateGraph | None = field(default=None, init=False)
     _ready: Rows = field(default_factory=list, init=False)
     _ready_hops: int = field(default=0, init=False)
+
+    def __post_init__(self) -> None:
+        name = self.selector.count
+        count = self.run.parameters[name] if isinstance(name, str) else name
+        if type(count) is not int:
+            raise type_error(f"the number of paths must be an integer, not {kind_of(count)}")
+        if count < 1:
+            raise argument_error(f"the number of paths must be positive, not {count}")
+        self._count = count
 
     async def feed(self, rows: Rows) -> Batches:
         rows = with_nodes(rows, self.near)
@@ -109,11 +121,10 @@ class SelectPaths(Stage):
         return iter(()) if self._graph is None else self._graph.freeing()
 
     async def _search(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows, None]:
-        assert self.selector.count is not None
         ends: list[int] = []
         waiting: defaultdict[int, list[_Partition]] = defaultdict(list)
         while True:
-            due = [_Partition(end, self.selector.count) for end in ends]
+            due = [_Partition(end, self._count) for end in ends]
             for radius in list(waiting) if graph.is_complete else [graph.radius]:
                 due += waiting.pop(radius, ())
             for partition in due:
@@ -130,9 +141,8 @@ class SelectPaths(Stage):
 
     async def _search_to(self, graph: StateGraph, row: Row) -> AsyncGenerator[Rows, None]:
         """Like :meth:`_search`, for a bound far end."""
-        assert self.selector.count is not None
         assert self.far is not None
-        partition, target, due = _Partition(0, self.selector.count), row[self.far].id, 0
+        partition, target, due = _Partition(0, self._count), row[self.far].id, 0
         async with aclosing(self._growing(graph, row, target)) as graphs:
             async for grown in graphs:
                 if target in grown.ends and (grown.is_complete or grown.radius >= due):
@@ -181,7 +191,7 @@ class SelectPaths(Stage):
     ) -> AsyncGenerator[Rows, None]:
         """Add the partition's paths within the horizon to the output, and yield full batches."""
         groups = self.selector.groups
-        with closing(ShortestTrails(graph, self.keeper(), partition.end)) as trails:
+        with closing(SEARCHES[self.mode](graph, self.keeper(), partition.end)) as trails:
             while partition.wanted and (length := trails.bound) is not None:
                 has_paths = False
                 while partition.wanted and trails.bound == length:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import CypherError
-from cluster_core.errors import OutcomeUnknown, Overloaded, TooLarge
+from cluster_core.errors import OutcomeUnknown, Overloaded, ReadOnly, TooLarge
 from tests.cluster_core.single_node import count, single_node
 
 LIMITS = LimitConfig(cypher_memory_bytes_max=1 << 20, query_scanned_max=8_000)
@@ -33,6 +34,10 @@ async def rows(cluster, statement):
         (
             "CONCURRENT TRANSACTIONS REPORT STATUS AS s ON ERROR CONTINUE OF 2 ROWS",
             [6, True, True, False],
+        ),
+        (
+            "TRANSACTIONS ON ERROR RETRY THEN BREAK OF 2 ROWS REPORT STATUS AS s",
+            [None, False, False, False],
         ),
         ("TRANSACTIONS ON ERROR BREAK OF 2 ROWS REPORT STATUS AS s", [None, False, False, False]),
     ],
@@ -122,6 +127,30 @@ async def test_an_overload_is_waited_out_but_a_lost_commit_is_never_skipped(clus
     assert raised.value.extra == {"committed": 1, "in_doubt": 1}
 
 
+@pytest.mark.parametrize(
+    ("options", "error", "created"),
+    [
+        ("RETRY", ReadOnly("for a moment"), 1),
+        ("RETRY FOR 0 SECONDS", ReadOnly("for a moment"), 0),
+        ("RETRY 60.5 SEC THEN CONTINUE", OutcomeUnknown("lost"), 0),
+    ],
+)
+async def test_retry_repeats_a_batch_only_if_it_was_certainly_rolled_back(
+    cluster, monkeypatch, options, error, created
+):
+    commit, errors = cluster.node.default.writes.statement, [error, error]
+
+    async def unreliable(*arguments):
+        if errors:
+            raise errors.pop()
+        return await commit(*arguments)
+
+    monkeypatch.setattr(cluster.node.default.writes, "statement", unreliable)
+    with nullcontext() if created else pytest.raises(type(error)):
+        await rows(cluster, f"CALL () {{ CREATE () }} IN TRANSACTIONS ON ERROR {options}")
+    assert await count(cluster, "nodes") == created
+
+
 @pytest.fixture
 def pass_a_minute(monkeypatch):
     """Moves the event loop's clock beyond the default timeout."""
@@ -188,6 +217,8 @@ async def test_a_timeout_during_a_commit_counts_the_committed_batches(
         "TRANSACTIONS OF 0 ROWS",
         "TRANSACTIONS OF 1 ROW OF 1 ROW",
         "TRANSACTIONS ON ERROR IGNORE",
+        "TRANSACTIONS ON ERROR RETRY FOR -1 SECONDS",
+        "TRANSACTIONS ON ERROR RETRY FOR i SECONDS",
         "TRANSACTIONS ON ERROR BREAK REPORT STATUS AS n",
     ],
 )
