@@ -10,7 +10,7 @@ from pathlib import Path
 
 from benchmarks.neo4j_server import LTS, Neo4jMissing
 from tests.documents import ROOT
-from tests.oracle.corpora import CORPORA, sample
+from tests.oracle.corpora import CORPORA, corpora_for, sample
 from tests.oracle.recording import Recording
 from tests.oracle.report import Report
 from tests.oracle.runs import compare, kotoba_url, record
@@ -21,7 +21,7 @@ def main(arguments: list[str] | None = None) -> int:
     option = parser.add_argument
     option("--seed", type=int, default=0)
     option("--count", type=int, default=5000, help="distinct statements (default: %(default)s)")
-    option("--corpus", nargs="+", choices=CORPORA, default=[*CORPORA], help="default: all")
+    option("--corpus", nargs="+", choices=CORPORA, help="default: all that the version knows")
     option("--only", default="", metavar="TEXT", help="run only the drawn cases that contain this")
     option("--neo4j", default=LTS, metavar="VERSION", help="default: %(default)s")
     option("--cache", type=Path, default=ROOT / ".cache/oracle", help="folder of Neo4j's answers")
@@ -29,7 +29,8 @@ def main(arguments: list[str] | None = None) -> int:
     options = parser.parse_args(arguments)
 
     cases = []
-    for name, drawn in sample(options.corpus, options.seed, options.count).items():
+    names = options.corpus or corpora_for(options.neo4j)
+    for name, drawn in sample(names, options.seed, options.count).items():
         chosen = [case for case in drawn if any(options.only in s.text for s in case.statements)]
         distinct = {repr(statement) for case in chosen for statement in case.statements}
         texts = {statement.text for case in chosen for statement in case.statements}

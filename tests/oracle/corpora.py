@@ -12,6 +12,8 @@ from tests.oracle import (
     functions,
     fuzzed,
     libraries,
+    newer_clauses,
+    newer_functions,
     patterns,
     queries,
     schema,
@@ -19,7 +21,7 @@ from tests.oracle import (
 from tests.oracle.cases import Case
 from tests.oracle.variants import varied
 
-__all__ = ["CORPORA", "sample"]
+__all__ = ["CORPORA", "corpora_for", "sample"]
 
 CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]] = {
     "patterns": (varied(patterns.cases, 30), 20),
@@ -32,8 +34,16 @@ CORPORA: Final[dict[str, tuple[Callable[[random.Random], Iterable[Case]], int]]]
     "fuzzed": (fuzzed.cases, 1),
     "libraries": (libraries.cases, 5),
     "equivalents": (equivalents.cases, 1),
+    "clauses-25": (newer_clauses.cases, 30),
+    "functions-25": (newer_functions.cases, 30),
+    "search-25": (newer_clauses.searches, 5),
 }
 """Each with its weight in a sample."""
+
+
+def corpora_for(version: str) -> list[str]:
+    """Return the corpora that a release of Neo4j understands. The 5.x series lacks Cypher 25."""
+    return [name for name in CORPORA if not (version.startswith("5.") and name.endswith("-25"))]
 
 
 def sample(names: Sequence[str], seed: int, count: int) -> dict[str, list[Case]]:

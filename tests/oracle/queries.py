@@ -13,7 +13,7 @@ from tests.oracle.cases import Case, Graph, Statement
 from tests.oracle.grammar import PARAMETERS, RULES, VARIABLES
 from tests.oracle.templates import chosen
 
-__all__ = ["reads", "transactions", "writes"]
+__all__ = ["Writer", "graphs", "reads", "statement_of", "transactions", "writes"]
 
 _SYMBOL: Final = re.compile(r"[#@][a-z_]+|\?[a-z]|;")
 _SORTABLE: Final = ("int", "int", "int", "str", "str", "float", "bool", "date", "ints")
@@ -33,23 +33,23 @@ _RELATIONSHIP: Final = "(n%d)-[:«KNOWS¦KNOWS¦LIKES¦WORKS_AT» {id: %d, weigh
 
 
 def reads(chance: random.Random) -> Iterator[Case]:
-    for graph in _graphs(chance):
-        yield Case((_Writer(chance).read(),), graph)
+    for graph in graphs(chance):
+        yield Case((Writer(chance).read(),), graph)
 
 
 def writes(chance: random.Random) -> Iterator[Case]:
-    for graph in _graphs(chance):
-        yield Case((_Writer(chance).write(),), graph)
+    for graph in graphs(chance):
+        yield Case((Writer(chance).write(),), graph)
 
 
 def transactions(chance: random.Random) -> Iterator[Case]:
-    for graph in _graphs(chance):
-        steps = (_Writer.write, chance.choice((_Writer.write, _Writer.read)), _Writer.read)
-        statements = tuple(step(_Writer(chance)) for step in steps)
+    for graph in graphs(chance):
+        steps = (Writer.write, chance.choice((Writer.write, Writer.read)), Writer.read)
+        statements = tuple(step(Writer(chance)) for step in steps)
         yield Case(statements, graph, chance.choice(("COMMIT", "COMMIT", "ROLLBACK")))
 
 
-def _graphs(chance: random.Random) -> Iterator[Graph]:
+def graphs(chance: random.Random) -> Iterator[Graph]:
     while True:
         nodes = [_NODE % (i, i) for i in range(8)]
         edges = [_RELATIONSHIP % (chance.randrange(7), i, chance.randrange(7)) for i in range(10)]
@@ -61,20 +61,23 @@ class _Inapplicable(Exception):
     """A template needs a variable that is not in scope, or is nested too deeply."""
 
 
-class _Writer:
+class Writer:
     """Writes one statement. A scope maps variables to their types."""
 
-    def __init__(self, chance: random.Random) -> None:
+    def __init__(self, chance: random.Random, rules: dict[str, list[str]] = RULES) -> None:
+        self._rules = rules
         self._chance = chance
         self._numbers = itertools.count()
 
     def read(self) -> Statement:
         if self._chance.random() < 0.08:
-            return _statement(self._union({}, "value"))
+            return statement_of(self._union({}, "value"))
         scope: dict[str, str] = {}
         clauses = self._clauses(scope, self._chance.choice((0, 1, 1, 2)))
         result = self._projection("RETURN", scope)
-        return _statement(f"{clauses} {result}", ordered="ORDER BY" in result.rpartition(" AS ")[2])
+        return statement_of(
+            f"{clauses} {result}", ordered="ORDER BY" in result.rpartition(" AS ")[2]
+        )
 
     def write(self) -> Statement:
         chance, scope = self._chance, {}
@@ -86,12 +89,12 @@ class _Writer:
                 names = set(re.findall(r"\w+", " ".join(kept)))
                 deletion = self._phrase("delete", {k: v for k, v in scope.items() if k in names})
                 ending = "«¦RETURN count(*)¦WITH count(*) AS rows MATCH (n)«--()¦» RETURN rows, n»"
-                return _statement(" ".join([*kept, deletion, chosen(chance, ending)]))
+                return statement_of(" ".join([*kept, deletion, chosen(chance, ending)]))
         if chance.random() < 0.2:
             clauses += ["WITH *", self._phrase("read", scope), self._projection("RETURN", scope)]
         elif chance.random() < 0.6:
             clauses.append(self._projection("RETURN", scope))
-        return _statement(" ".join(clauses))
+        return statement_of(" ".join(clauses))
 
     def _update(self, scope: dict[str, str]) -> str:
         """A change reads only the element that it writes, so the order of rows does not matter."""
@@ -154,7 +157,7 @@ class _Writer:
     def _phrase(self, rule: str, scope: dict[str, str], depth: int = 4) -> str:
         """Expand a rule, and add its new variables to ``scope``."""
         for _ in range(40 if depth >= 0 else 0):
-            template = chosen(self._chance, self._chance.choice(RULES[rule]))
+            template = chosen(self._chance, self._chance.choice(self._rules[rule]))
             if "#start" in template:  # its variable belongs to this clause
                 template = template.replace("#start", self._chance.choice(RULES["start"]))
             with suppress(_Inapplicable):
@@ -189,6 +192,6 @@ class _Writer:
         return f"{letter}{next(self._numbers)}"
 
 
-def _statement(text: str, *, ordered: bool = False) -> Statement:
+def statement_of(text: str, *, ordered: bool = False) -> Statement:
     parameters = {name: PARAMETERS[name] for name in re.findall(r"\$(\w+)", text)}
     return Statement(" ".join(text.split()), parameters, ordered)

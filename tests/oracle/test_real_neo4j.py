@@ -10,14 +10,14 @@ from itertools import chain, islice
 
 import pytest
 
-from benchmarks.neo4j_server import LTS, Neo4jMissing
+from benchmarks.neo4j_server import LTS, NEWEST, Neo4jMissing
 from cluster_core.cypher import engine
 from cluster_core.cypher.binder import projections
 from cluster_core.cypher.runtime.operators import merge, updates
 from tests.fuzz.runs import serving
 from tests.oracle import queries
 from tests.oracle.__main__ import main
-from tests.oracle.corpora import CORPORA, sample
+from tests.oracle.corpora import corpora_for, sample
 from tests.oracle.recording import Recording
 from tests.oracle.report import Report
 from tests.oracle.runs import compare, record
@@ -25,7 +25,7 @@ from tests.prerequisites import missing
 
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.process, pytest.mark.timeout(900)]
 
-NAMES = [name for name in CORPORA if name != "libraries"]
+NAMES = [name for name in corpora_for(LTS) if name != "libraries"]
 COUNT = 300
 
 
@@ -59,6 +59,15 @@ async def unlisted_aspects(cases, cache):
 def first_cases(corpus, pattern):
     cases = corpus(random.Random(0))
     return [*islice((case for case in cases if re.search(pattern, case.statements[0].text)), 6)]
+
+
+def test_cypher_25_agrees_with_the_newest_release(tmp_path):
+    names = [name for name in corpora_for(NEWEST) if name not in corpora_for(LTS)]
+    options = ["--neo4j", NEWEST, "--count", str(COUNT), "--cache", str(tmp_path)]
+    try:
+        assert main([*options, "--corpus", *names]) == 0
+    except Neo4jMissing as error:
+        missing("maven", str(error))
 
 
 def test_a_sample_agrees_until_a_fault_is_planted(tmp_path):
