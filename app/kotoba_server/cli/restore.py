@@ -72,9 +72,9 @@ def restore(
       kotoba restore --watch
 
     The cluster does the work, and continues if this command or any server stops. It may have other
-    servers than the source, and the same number of partitions or a multiple. With --database,
-    that database is created, or must be empty. Without TARGET, this shows the status of the last
-    restore. See docs/operate/restore.md.
+    servers and another number of partitions than the source. With --database, that database is
+    created, or must be empty. Without TARGET, this shows the status of the last restore.
+    See docs/operate/restore.md.
     """
     from kotoba_server.cli.commands.restore import begin, go_on, show
     from kotoba_server.connection.database import database
