@@ -10,7 +10,7 @@ from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import check_operands, item_kind, require
 from cluster_core.cypher.errors import argument_error, syntax_error
-from cluster_core.cypher.functions import FUNCTIONS, Signature
+from cluster_core.cypher.functions import ALIASES, FUNCTIONS, Signature
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.clauses import Subquery
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot, Variable
@@ -86,6 +86,8 @@ def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expressio
 
 
 def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
+    if call.name in ALIASES:
+        call = replace(call, name=ALIASES[call.name])
     if call.name in ALL_AGGREGATES:
         return _aggregate(call, scope, lift)
     if call.name in GRAPH_FUNCTIONS and not call.distinct:
