@@ -199,6 +199,10 @@ class Pattern:
                     self._learn_comparison(operator, subject, value, condition)
                 if comparison.operator == "IN":
                     self._learn_key(comparison.right, comparison.left, "own", condition)
+            case expressions.Quantifier("any", item, source, expressions.Binary("=") as test):
+                for _, subject, value in _readings(test):
+                    if value == item and isinstance(subject, Property) and subject.subject != item:
+                        self._learn_comparison("IN", subject, source, condition)
             case expressions.Connective("OR") as disjunction:
                 for subject, values in (memberships := list(_as_memberships(disjunction))):
                     self._learn_comparison("IN", subject, values, condition)
