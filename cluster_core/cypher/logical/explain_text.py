@@ -58,7 +58,12 @@ class ExplainFormatter:
         return "…"
 
     def all_of(self, expressions: Iterable[Expression], between: str = ", ") -> str:
-        return between.join(map(self.of, expressions))
+        parts = list(expressions)
+        is_conjunction = between == " AND " and len(parts) > 1
+        return between.join(
+            f"({self.of(part)})" if is_conjunction and _is_bare_disjunction(part) else self.of(part)
+            for part in parts
+        )
 
     def link(self, link: Link, *, backwards: bool = False) -> str:
         """Format a link in the direction of traversal."""
@@ -76,6 +81,15 @@ class ExplainFormatter:
         if link.direction != "both":
             arrow = f"{arrow}>" if (link.direction == "out") != backwards else f"<{arrow}"
         return f"({self.name(near)}){arrow}({self.name(far)})"
+
+
+def _is_bare_disjunction(expression: Expression) -> bool:
+    """The span of an expression includes its parentheses."""
+    return (
+        isinstance(expression, tree.Connective)
+        and expression.operator != "AND"
+        and 0 < expression.start == expression.operands[0].start
+    )
 
 
 def _labels(labels: Labels | str) -> str:
