@@ -39,6 +39,7 @@ _LITERAL: Final = re.compile(
       | //[^\n]*+ | /\*.*?(?:\*/|\Z) | `[^`]*+`? | ['"].* )""",
     re.VERBOSE | re.DOTALL,
 )
+_ENDS_OPERAND: Final = re.compile(r"[\w\])`]")
 _strings_in: Final = re.compile(_STRING, re.DOTALL).findall
 _LENGTH_BITS: Final = 4
 """Lists share a plan if their lengths agree in so many leading bits."""
@@ -57,8 +58,8 @@ class _Literal(NamedTuple):
 class Literals:
     """The literals of a text, found without parsing it.
 
-    >>> Literals("MATCH (n1 {name: 'Ada'}) WHERE n1.age IN [3, 4] RETURN $1", 100).fingerprint
-    'MATCH (n1 {name: ?}) WHERE n1.age IN ? RETURN $1'
+    >>> Literals("MATCH (n1 {name: 'Ada'}) WHERE n1.age IN [3, 4] RETURN $1[0]", 100).fingerprint
+    'MATCH (n1 {name: ?}) WHERE n1.age IN ? RETURN $1[?]'
     """
 
     def __init__(self, text: str, tokens_max: int) -> None:
@@ -70,9 +71,10 @@ class Literals:
                 break
             if match.lastgroup and (literal := _literal(match)):
                 self._found.append(literal)
-                pieces.append(text[end : match.start()])
+                is_subscript = _ENDS_OPERAND.match(text, match.start() - 1) and match[0][0] == "["
+                pieces += text[end : match.start()], "[?]" if is_subscript else "?"
                 end, items = match.end(), items + 1 + literal.type.length
-        self.fingerprint: Final = "?".join([*pieces, text[end:]])
+        self.fingerprint: Final = "".join([*pieces, text[end:]])
         # Only the parser knows if a text has too many tokens, or uses the name of a lifted literal.
         if "\0" in text or _TOKENS_PER_ITEM * items + len(self.fingerprint) > tokens_max:
             self._found = []
