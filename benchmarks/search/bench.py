@@ -85,10 +85,10 @@ class Bench:
         def point_read(run: int) -> object:
             return self.database.execute(statement, {"id": run % count})
 
-        ours_ms, point_read_ms = self._medians_ms(ours, point_read)
-        return ours_ms, point_read_ms, self._medians_ms(library)[0]
+        ours_ms, point_read_ms = self.medians_ms(ours, point_read)
+        return ours_ms, point_read_ms, self.medians_ms(library)[0]
 
-    def _medians_ms(self, *operations: Operation) -> list[float]:
+    def medians_ms(self, *operations: Operation) -> list[float]:
         """Time ``operations`` in turn, after one uncounted run."""
         for operation in operations:
             operation(0)

@@ -1,12 +1,16 @@
 """Vector search: the ten nearest of clustered vectors, beside usearch and beside numpy.
 
 usearch has its default precision, and the same graph settings and search width as the index.
+
+A filter keeps one tenant of 2, of 100 or of 10,000, and each run takes the next tenant. Its time is
+compared with that of the same statement without a filter, which runs in turn with it.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -24,12 +28,19 @@ _CLUSTERS: Final = 200
 _QUERIES: Final = 200
 _TOP: Final = 10
 _BATCH: Final = 500
+_TENANTS: Final = {"half": 2, "percent": 100, "few": 10_000}
+"""The number of values of each filter property."""
 
-_LOAD: Final = "UNWIND $rows AS row CREATE (:Chunk {id: row.id, embedding: row.embedding})"
+_LOAD: Final = f"""UNWIND $rows AS row CREATE (:Chunk {{id: row.id, embedding: row.embedding,
+    {", ".join(f"{name}: row.id % {count}" for name, count in _TENANTS.items())}}})"""
 _INDEX: Final = f"""CREATE VECTOR INDEX chunks FOR (n:Chunk) ON n.embedding
+    WITH [{", ".join(f"n.{name}" for name in _TENANTS)}]
     OPTIONS {{indexConfig: {{`vector.dimensions`: {_DIMENSIONS}}}}}"""
 _SEARCH: Final = f"""CALL db.index.vector.queryNodes('chunks', {_TOP}, $vector) YIELD node, score
     RETURN node.id, score"""
+_FILTERED: Final = f"""MATCH (n:Chunk)
+    SEARCH n IN (VECTOR INDEX chunks FOR $vector {{}} LIMIT {_TOP}) SCORE AS score
+    RETURN n.id, score"""
 _SCAN: Final = f"""MATCH (n:Chunk)
     RETURN n.id, vector.similarity.cosine(n.embedding, $vector) AS score
     ORDER BY score DESC LIMIT {_TOP}"""
@@ -62,6 +73,7 @@ def run(bench: Bench) -> Iterator[Measurement]:
         bench.say(f"Indexed {size:,} vectors in {time.monotonic() - began:.1f} s")
         library.add(np.array(new), vectors[new.start : size])
         yield from _measure(bench, vectors[:size], library)
+        yield from (_measure_filter(bench, vectors[:size], name) for name in _TENANTS)
 
 
 def _measure(bench: Bench, vectors: Array, library: Index) -> Iterator[Measurement]:
@@ -89,3 +101,25 @@ def _measure(bench: Bench, vectors: Array, library: Index) -> Iterator[Measureme
     ):
         times = bench.compare(ours(statement), bare, "Chunk", len(vectors))
         yield Measurement(name, len(vectors), *times, remark)
+
+
+def _measure_filter(bench: Bench, vectors: Array, name: str) -> Measurement:
+    queries, tenants = clustered(_QUERIES, seed=2), min(_TENANTS[name], len(vectors))
+    listed = queries.tolist()
+
+    def search(where: str, run: int) -> list[int]:
+        parameters = {"vector": listed[run % _QUERIES], "tenant": run % tenants}
+        return [row[0] for row in bench.database.execute(_FILTERED.format(where), parameters)]
+
+    def exact(run: int) -> Array:
+        scores = vectors[run % tenants :: tenants] @ queries[run % _QUERIES]
+        ids: Array = run % tenants + tenants * scores.argsort()[-_TOP:]
+        return ids
+
+    filtered = partial(search, f"WHERE n.{name} = $tenant")
+    recall = np.mean([np.isin(exact(run), filtered(run)).mean() for run in range(_QUERIES)])
+    filtered_ms, unfiltered_ms = bench.medians_ms(filtered, partial(search, ""))
+    note = f"recall {recall:.3f}; {filtered_ms / unfiltered_ms:.2f} of unfiltered; beside numpy"
+    times = bench.compare(filtered, exact, "Chunk", len(vectors))
+    title = f"SEARCH in {100 / _TENANTS[name]:g} %, top 10"
+    return Measurement(title, len(vectors), *times, note)
