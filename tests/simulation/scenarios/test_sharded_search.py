@@ -103,6 +103,27 @@ async def move_all_replicas(world, partition):
     await world.until(has_moved, 20, "the move")
 
 
+def test_holders_filter_before_the_limit_also_from_their_saved_copies(forced):
+    search = (
+        "MATCH (d:Doc) SEARCH d IN (VECTOR INDEX some FOR $v WHERE d.x >= 50 LIMIT 7) RETURN d.x"
+    )
+
+    async def scenario(world):
+        vectors = await filled(world, names=())
+        await cypher(world.nodes[0], "CREATE VECTOR INDEX some FOR (d:Doc) ON d.v WITH [d.x]")
+        await asyncio.sleep(SAVED_S)
+        for node in world.nodes:
+            await node.crash()
+            await restart(world, node)
+        cosines = vectors[50:, 0] / np.linalg.norm(vectors[50:], axis=1)
+        expected = [[50 + at] for at in np.argsort(-cosines)[:7].tolist()]
+        for node in world.nodes:
+            assert (await cypher(node, search, parameters={"v": [1, 0, 0]})).rows == expected
+            assert (builds(node), follows_its_replicas(node)) == (0, True)
+
+    play_searched(scenario, 0, nodes=6, config=CONFIG)
+
+
 def test_scores_equal_the_unsharded_ones_for_any_placement(monkeypatch):
     async def scenario(world):
         await filled(world)

@@ -7,10 +7,12 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.derived import sharding
+from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures import register, unregister
 from cluster_core.cypher.procedures.search import SEARCH_PROCEDURES
-from cluster_core.errors import InvalidRequest
+from cluster_core.errors import Forbidden, InvalidRequest
+from tests.cluster_core.cypher.commands.test_administration import CONFIG, SECRET, user_with
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -114,6 +116,22 @@ async def test_the_holders_of_a_sharded_index_apply_the_filter(node, monkeypatch
     transaction.rollback()
     assert database.searches.of(database.indexes.cache().searches["parts"]).is_sharded
     await rows_of(node, "DROP INDEX parts")
+
+
+async def test_a_user_who_may_read_only_a_second_database_searches_only_there():
+    search = "MATCH (n) SEARCH n IN (VECTOR INDEX near FOR [0] WHERE n.year > 1 LIMIT 1) RETURN n.v"
+    async with single_node(CONFIG) as node:
+        await rows_of(node, f"CREATE USER root SET PASSWORD '{SECRET}' CHANGE NOT REQUIRED")
+        await rows_of(node, "CREATE DATABASE shop WAIT")
+        shop = node.database("shop")
+        await rows_of(shop, SCHEMA[0])
+        await rows_of(shop, "UNWIND [1, 2, 3] AS k CREATE (:Doc {v: [k], year: k})")
+        ada = await user_with(node, "ACCESS ON DATABASE shop", "MATCH {*} ON GRAPH shop")
+        assert (await shop.execute_cypher(search, client=ada)).rows == [[[2]]]
+    requirements = (await engine.prepare(search, CONFIG.limits)).requirements
+    requirements.authorize(ada.principal, "shop")
+    with pytest.raises(Forbidden):
+        requirements.authorize(ada.principal, "neo4j")
 
 
 async def test_a_null_vector_or_a_limit_of_zero_finds_nothing(node):
