@@ -73,7 +73,6 @@ nav:
       - internals/reads.md
       - internals/query-engine.md
       - internals/column-cache.md
-      - internals/named-graphs.md
       - internals/search.md
       - internals/membership.md
       - internals/databases.md

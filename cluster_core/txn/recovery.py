@@ -10,6 +10,8 @@ The home's leader decides a transaction from its record (``records.py`` has the 
 
 Every step is a log entry that is conditional on the state at proposal time. Concurrent deciders,
 including the coordinator itself, therefore reach the same decision.
+
+A new leader of the home resolves the intents of every COMMITTED record that it finds.
 """
 
 from __future__ import annotations
