@@ -25,6 +25,7 @@ storage:
   className: "" # default: the cluster's default class
 
 # The memory limit is each server's memory budget. Kubernetes reserves all of it, unless you request less.
+# Give it a unit, as in 1.5Gi or 3000M.
 resources:
   requests: {cpu: "1"}
   limits: {memory: 2Gi}

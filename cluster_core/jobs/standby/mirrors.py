@@ -6,6 +6,8 @@ restore rewrites a database's past, so its mirror is dropped and copied again.
 
 Each mirror is copied and followed by its own task, as ``neo4j`` is, so a database that is stalled
 delays no other. Quiet databases (``listing.py``) have no task: one entry advances them all.
+
+One pin on the primary serves all databases. While one is stalled, the pin is renewed where it is.
 """
 
 from __future__ import annotations
