@@ -6,7 +6,7 @@ Each function returns the clauses, and the columns that then form the scope.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Projection
@@ -29,6 +29,9 @@ from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.values import Kind
 
 __all__ = ["BoundBranch", "bind_union", "bind_when", "one_row", "united"]
+
+_UNWOUND_MAX: Final = 5_000
+"""The token limit bounds the variables and the branches, but not their product."""
 
 BoundBranch: TypeAlias = tuple[list[Clause], dict[str, int]]
 """Clauses, with the slots of their columns."""
@@ -88,6 +91,10 @@ def bind_union(query: tree.Query, scope: Scope, bind_branch: BindBranch) -> Boun
     """Give every branch the whole input: it is collected in a list, which each one unwinds."""
     info, writes_before = scope.info, scope.info.writes
     table, clauses, branches = info.slot(Kind.LIST), list[Clause](), list[BoundBranch]()
+    info.unwound_variables += len(scope.own) * len(query.branches)
+    if info.unwound_variables > _UNWOUND_MAX:
+        message = f"the branches of a UNION after NEXT may get {_UNWOUND_MAX} columns in all"
+        raise syntax_error("TooManyVariables", message, query.start)
     if scope.own:
         row = bind(ListOf([Variable(name) for name in scope.own]), scope)
         clauses.append(Projection(aggregates=[(table, Call("collect", [row]))]))

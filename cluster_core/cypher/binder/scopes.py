@@ -60,6 +60,8 @@ class StatementInfo:
     """For the leader of each page (``logical/paging.py``), the slot that numbers its segments."""
     trail_slots: set[int] = field(default_factory=set)
     """The paths and lists that the patterns before a page bind."""
+    unwound_variables: int = 0
+    """The variables that the branches of unions after ``NEXT`` declare again."""
     depth: int = 0
     reads_files: bool = False
     csv_slots: Mapping[str, int] = field(default_factory=dict)

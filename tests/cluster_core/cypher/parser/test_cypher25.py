@@ -125,6 +125,8 @@ async def test_mistakes_and_missing_features_are_named(node):
         "LET a = 1, b = a RETURN b": "`a` is not defined",
         "LET a = 1 LET a = 2 RETURN a": "already defined",
         "LET a = count(*) RETURN a": "not allowed here",
+        f"RETURN {', '.join(f'1 AS v{i}' for i in range(99))} NEXT "
+        + " UNION ".join(["RETURN 1 AS x"] * 99): "5000 columns in all",
         "FILTER true": "must end with RETURN",
         "RETURN 1 NEXT RETURN 2": "before NEXT needs a name",
         "FOR x IN [1] RETURN 1 AS y NEXT RETURN x": "`x` is not defined",
