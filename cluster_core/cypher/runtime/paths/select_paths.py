@@ -191,8 +191,12 @@ class SelectPaths(Stage):
     ) -> AsyncGenerator[Rows, None]:
         """Add the partition's paths within the horizon to the output, and yield full batches."""
         groups = self.selector.groups
+        is_closed = self.mode == "acyclic" and graph.places[partition.end][0] == row[self.near].id
         with closing(SEARCHES[self.mode](graph, self.keeper(), partition.end)) as trails:
             while partition.wanted and (length := trails.bound) is not None:
+                if is_closed and length:  # each of the many ways back to the start is a cycle
+                    partition.wanted = 0
+                    break
                 has_paths = False
                 while partition.wanted and trails.bound == length:
                     most = _PATHS_AT_A_TIME if groups or self.test else partition.wanted

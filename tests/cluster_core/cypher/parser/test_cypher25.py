@@ -109,6 +109,14 @@ async def test_an_acyclic_search_does_not_enumerate_the_trails_of_a_clique(node)
         assert await value_of(node, text) == 5 + 20 + 60 + 120 + 120
 
 
+async def test_the_shortest_acyclic_paths_skip_the_cycles_through_their_start(node):
+    await rows_of(node, "UNWIND range(1, 14) AS i CREATE (:K {i: i})")
+    await rows_of(node, "MATCH (a:K), (b:K) WHERE a.i < b.i CREATE (a)-[:E]->(b)")
+    for quantifier, ends in (("+", 13), ("*", 14)):
+        text = f"MATCH ANY SHORTEST ACYCLIC (:K {{i: 1}})--{quantifier}() RETURN count(*)"
+        assert await value_of(node, text) == ends
+
+
 async def test_the_new_keywords_are_still_names(node):
     names = "next, let, filter, for, when, search, all, where, acyclic, repeatable, group"
     items = ", ".join(f"2 AS {name}" for name in names.split(", "))
