@@ -39,7 +39,7 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.values import Kind
 
-__all__ = ["review"]
+__all__ = ["review", "walk_syntax"]
 
 NAMES_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 200
@@ -58,7 +58,7 @@ _NAMING_OPTIONS: Final[dict[str, NameKind]] = {
 def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
     if not info.graphs:
         return NOTHING_TO_REVIEW
-    parts = list(_walk(query))
+    parts = list(walk_syntax(query))
     names = _Names(info)
     for part in parts:
         if isinstance(part, _Names.RELEVANT):
@@ -70,7 +70,7 @@ def review(query: clauses.Query, info: StatementInfo, text: str) -> Review:
     return Review(products, dict(islice(names.expected(), NAMES_MAX)))
 
 
-def _walk(root: object) -> Iterator[object]:
+def walk_syntax(root: object) -> Iterator[object]:
     """Yield all parts of a syntax tree, including those of subqueries. A shared part comes once."""
     waiting, seen = [root], set[int]()
     while waiting:
@@ -147,7 +147,7 @@ class _Names:
         self._read += [(start, of, name) for of, name in names if name is not None]
 
     def _create(self, patterns: object) -> None:
-        for part in _walk(patterns):
+        for part in walk_syntax(patterns):
             if isinstance(part, ElementPattern):
                 self._created.update(_names_in(part))
 
@@ -214,14 +214,14 @@ def _is_disconnected(match: clauses.Match, first_uses: dict[str, int]) -> bool:
     """
 
     def variables(part: object) -> set[str]:
-        return {it.name for it in _walk(part) if isinstance(it, Variable)}
+        return {it.name for it in walk_syntax(part) if isinstance(it, Variable)}
 
     def own(names: set[str]) -> set[str]:
         return {name for name in names if first_uses[name] >= match.start}
 
     patterns: list[set[object]] = []
     for number, pattern in enumerate(match.patterns):
-        elements = (it for it in _walk(pattern) if isinstance(it, ElementPattern))
+        elements = (it for it in walk_syntax(pattern) if isinstance(it, ElementPattern))
         named = {it.variable.name for it in elements if it.variable is not None}
         anchor = {None} if named != own(named) else set()
         patterns.append({number, *own(variables(pattern)), *anchor})

@@ -8,6 +8,7 @@ from cluster_core.cypher.binder.composition import united
 from cluster_core.cypher.binder.hints import bind_hints
 from cluster_core.cypher.binder.patterns import bind_graph
 from cluster_core.cypher.binder.projections import bind_row_count
+from cluster_core.cypher.binder.review import walk_syntax
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import clauses as tree
@@ -45,6 +46,9 @@ def _searched(element: Variable, patterns: list[PathPattern]) -> Of:
 def _call(search: tree.Search, of: Of, scope: Scope) -> bound_tree.CallProcedure:
     """If the element is bound already, the call keeps only the hit that equals it."""
     procedure, is_bound = SEARCH_PROCEDURES[of], scope.find(search.element.name) is not None
+    if search.element in walk_syntax([search.vector, search.filter]):
+        message = f"the vector and the compared values of SEARCH cannot use `{search.element.name}`"
+        raise syntax_error("UnsupportedFeature", message, search.start)
     bind_row_count(search.limit, scope, "LIMIT")
     arguments = [Constant(search.index), search.limit, search.vector, search.filter]
     yields = [] if is_bound else [("element", search.element)]

@@ -52,7 +52,7 @@ def _conjuncts(condition: Expression, element: Variable) -> Iterator[Expression]
         return
     for subject, operator, value in _readings(condition):
         match subject:
-            case Property(owner, key) if owner == element and element not in value.walk():
+            case Property(owner, key) if owner == element:
                 yield ListOf([Constant(key), Constant(operator), value])
                 return
     message = (

@@ -151,6 +151,7 @@ async def test_mistakes_and_missing_features_are_named(node):
         "MATCH ANY $zero ()-->+() RETURN 1": "must be positive",
         "MATCH ANY $absent ()-->+() RETURN 1": "was not given",
         f"MATCH (d) {NEAR} [1] WHERE d.t <> 1 LIMIT 1) RETURN d": "can only test properties",
+        f"MATCH (d) {NEAR} [1] WHERE d.t = COUNT {{ (d)--() }} LIMIT 1) RETURN d": "cannot use `d`",
         f"MATCH (e) {NEAR} [1] LIMIT 1) RETURN e": "not a node or a relationship of this MATCH",
         "MATCH (d) SEARCH d IN (FULLTEXT INDEX i FOR 'a' LIMIT 1) RETURN d": "no full-text index",
         "RETURN vector([1], 1, INTEGER)": "VECTOR type is not supported",
