@@ -6,6 +6,7 @@ An inner statement runs on the caller's store, and so in its transaction, read s
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing, contextmanager, nullcontext
 from functools import partial
@@ -20,7 +21,7 @@ from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.statements import Table
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["FUNCTIONS", "STATISTICS", "TABLE", "binding", "inside", "results"]
+__all__ = ["FUNCTIONS", "STATISTICS", "TABLE", "binding", "inside", "prefixed", "results"]
 
 STATISTICS: Final = {
     "nodesCreated": "nodes_created",
@@ -48,10 +49,18 @@ def inside(argument: str) -> Iterator[None]:
         raise
 
 
+_COMPOSED: Final = re.compile(r"(?is)(?>(?:\s+|//[^\n]*|/\*.*?\*/)*)(?:WHEN\b|\{)")
+
+
 def binding(source: str, columns: Iterable[str]) -> str:
     """Return a ``WITH`` that makes a variable of each parameter, or of each key of a map."""
     names = [f"`{name.replace('`', '``')}`" for name in columns]
     return f"WITH {', '.join(f'{source}{name} AS {name}' for name in names)} " if names else ""
+
+
+def prefixed(clauses: str, text: str) -> str:
+    """Put clauses before a statement. Only ``NEXT`` can give rows to ``WHEN`` or to braces."""
+    return f"{clauses}RETURN * NEXT {text}" if clauses and _COMPOSED.match(text) else clauses + text
 
 
 async def results(call: Invocation, text: str, parameters: Datum) -> AsyncGenerator[Table, None]:
@@ -79,7 +88,7 @@ def _with_variables(call: Invocation, text: str | None, parameters: Datum) -> st
     if parameters and text.lstrip()[:6].upper() == "CYPHER":
         names = (token for token in _tokens(call, text)[1:] if token.is_name)
         begin = next((name.start for name in names if not _is_option(text, name)), 0)
-    return text[:begin] + binding("$", sorted(parameters or ())) + text[begin:]
+    return text[:begin] + prefixed(binding("$", sorted(parameters or ())), text[begin:])
 
 
 def _is_option(text: str, token: Token) -> bool:

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.parser.lexer import PARAMETER, tokens_of
-from cluster_core.cypher.procedures.apoc.dynamic import STATISTICS, binding, inside
+from cluster_core.cypher.procedures.apoc.dynamic import STATISTICS, binding, inside, prefixed
 from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.sizes import weight
@@ -85,7 +85,7 @@ async def _action_of(call: Invocation, text: str, columns: list[str], config: Da
     else:
         prefix = "UNWIND $_batch AS _batch " + binding("_batch.", columns)
     try:
-        return _Action(await call.prepare(prefix + text), per_row)
+        return _Action(await call.prepare(prefixed(prefix, text)), per_row)
     except CypherError:
         # An action that takes its input from parameters may declare a column's name itself.
         if from_rows or "_batch" in used:

@@ -101,6 +101,14 @@ async def test_only_the_chosen_arm_writes_and_the_next_query_sees_it(node):
     assert await rows_of(node, text) == [["One"], ["Other"]]
 
 
+async def test_dynamic_cypher_may_begin_with_when(node):
+    run = "CALL apoc.cypher.run('/**/ when x = 1 THEN RETURN 2 AS y', {x: 1}) YIELD value"
+    assert await value_of(node, f"{run} RETURN value.y") == 2
+    action = "WHEN n.i > 2 THEN SET n:Late"
+    await rows_of(node, "CALL apoc.periodic.iterate('MATCH (n) RETURN n', $a, {})", a=action)
+    assert await value_of(node, "MATCH (n:Late) RETURN count(n)") == 2
+
+
 async def test_an_acyclic_search_does_not_enumerate_the_trails_of_a_clique(node):
     await rows_of(node, "UNWIND range(1, 6) AS i CREATE (:K {i: i})")
     await rows_of(node, "MATCH (a:K), (b:K) WHERE a <> b CREATE (a)-[:E]->(b)")
