@@ -1,12 +1,11 @@
 """Backtracking with a time limit, for the patterns that RE2 cannot run. It uses ``regex``.
 
-A match runs on the event loop, so it is stopped after :data:`TIME_S_MAX`, and the time that it took
-is charged: the statement then gives way before its next row. The library's timeout alone would not
-bound the work:
+A match runs on the event loop, so it has a time limit, and the time that it took is charged: the
+statement then gives way before its next row. The library's timeout alone would not bound the work:
 
 - It reads the clock once in 256 operations, each of which may scan the whole text. So a long text
   gets a slower, *stepwise* form of the pattern, in which each character is an operation.
-- Its clock is the CPU time of all threads. So a match that had little of it is tried again.
+- Its clock is the CPU time of all threads. So a match that had too little of it is tried again.
 - Compiling has no timeout, and copies a repeated part once for each required repetition. So the
   size of the result is bounded first.
 """
@@ -27,7 +26,12 @@ from cluster_core.errors import TooLarge
 __all__ = ["TIME_S_MAX", "Backtracker"]
 
 TIME_S_MAX: Final = 0.025
+_CHARACTER_S: Final = 2e-6
+_LONG_TIME_S_MAX: Final = 0.1
+"""A text gets further time for each character, up to this in all."""
 _ATTEMPTS_MAX: Final = 3
+_FAIR_SHARE: Final = 0.75
+"""A match that had this share of its time for itself is not tried again."""
 _CALL_WORK: Final = 10
 """The microseconds of a match that finds its answer at once. They do not count against the time."""
 _SCAN_MAX: Final = 1 << 15
@@ -61,11 +65,11 @@ class Backtracker:
 
     def matches(self, text: str, charge: Callable[[int], None]) -> bool:
         fullmatch = self._program(text, charge).fullmatch
-        return _timed(partial(fullmatch, text), TIME_S_MAX, charge)[0] is not None
+        return _timed(partial(fullmatch, text), _time_s_for(text), charge)[0] is not None
 
     def search_all(self, text: str, charge: Callable[[int], None]) -> Iterator[Any]:
         """Yield the library's matches from left to right. They share one time limit."""
-        search, position, left_s = self._program(text, charge).search, 0, TIME_S_MAX
+        search, position, left_s = self._program(text, charge).search, 0, _time_s_for(text)
         while position <= len(text):
             match, left_s = _timed(partial(search, text, position), left_s, charge)
             if match is None:
@@ -101,27 +105,30 @@ def _compiled(text: str) -> Any:
         regex.purge()  # the library's own cache would keep 500 patterns
 
 
+def _time_s_for(text: str) -> float:
+    return min(TIME_S_MAX + _CHARACTER_S * len(text), _LONG_TIME_S_MAX)
+
+
 def _timed(
     find: Callable[..., Any], left_s: float, charge: Callable[[int], None]
 ) -> tuple[Any, float]:
     """Return the match or None, and the time that is left. Raises TooLarge."""
-    for _ in range(_ATTEMPTS_MAX):
+    for attempt in range(_ATTEMPTS_MAX):
         began_s = thread_time()
         try:
             # Releasing the interpreter lock would mean waiting for it at each clock reading.
-            match = find(concurrent=False, timeout=max(left_s, 0))
+            match = find(concurrent=False, timeout=max(left_s, 0) * 2**attempt)
         except TimeoutError:
             match = False
         spent_s = thread_time() - began_s
         charge(_CALL_WORK + int(spent_s * 1e6))
-        left_s -= max(spent_s - _CALL_WORK / 1e6, 0)
         if match is not False:
-            return match, left_s
-        if left_s < TIME_S_MAX / 2:
+            return match, left_s - max(spent_s - _CALL_WORK / 1e6, 0)
+        if spent_s > _FAIR_SHARE * left_s:
             break
     limit_ms = round(1_000 * TIME_S_MAX)
     message = f"this regular expression backtracks for more than {limit_ms} ms on one string"
-    hint = "avoid nested repetition, or use no look-around and no backreference"
+    hint = "avoid nested repetition, shorten the text, or use no look-around and no backreference"
     raise TooLarge(f"{message}: {hint}", limit=limit_ms)
 
 

@@ -78,6 +78,11 @@ def test_a_match_that_explodes_is_stopped(pattern, length, said):
         matching.matches("a" * length, pattern, free)
 
 
+def test_a_long_text_gets_more_time_up_to_a_bound():
+    times_s = [backtracking._time_s_for("a" * length) for length in (0, 20_000, 500_000)]
+    assert times_s == pytest.approx([0.025, 0.065, 0.1])
+
+
 def test_the_searches_in_one_text_share_the_time_limit(monkeypatch):
     monkeypatch.setattr(backtracking, "thread_time", count(0, 0.01).__next__)
     with pytest.raises(TooLarge, match="backtracks for more than"):
