@@ -22,8 +22,8 @@ _READS: Final = """
     MATCH REPEATABLE ELEMENTS #start-[?r]-(?n), (?n)-[«?r¦#type»]-(?m#label);#where
     MATCH REPEATABLE ELEMENTS «?p = ¦»#start ((?g)-[?q#type]-«>¦»«()-[#type]-¦¦»(?h#label))
     …{«0¦1¦2»,2} (?n);#where
-    MATCH REPEATABLE ELEMENTS ?p = «ALL SHORTEST¦SHORTEST «2¦$id» GROUPS» #start-[#type]-«>¦»
-    …{«0¦1¦2»,3}(?n#filter)«¦-->()»
+    MATCH REPEATABLE ELEMENTS ?p = «ALL SHORTEST¦SHORTEST «2¦$id» GROUPS» (?o {id: «1¦2¦$id»})
+    …-[#type]-«>¦»{«0¦1¦2»,3}(?n#filter)«¦-->()»
     #optional MATCH «?p = ¦»«ACYCLIC¦ACYCLIC¦TRAIL¦WALK» #start-[#type]-«>¦»«{0,3}¦{2,4}¦»(?n)
     …«¦-[#type]-(?m#label)»;#where
     MATCH ?p = ACYCLIC #start ((?g)-[?q]-()-[#type]->(?h))+ (?n#label)
