@@ -65,7 +65,7 @@ class Literals:
     def __init__(self, text: str, tokens_max: int) -> None:
         self.text: Final = text
         self._found: list[_Literal] = []
-        pieces, end, items = [], 0, 0
+        pieces, end, items = list[str](), 0, 0
         for match in _LITERAL.finditer(text):
             if items > tokens_max:
                 break
