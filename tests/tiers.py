@@ -53,6 +53,8 @@ FULL_TESTS: Final = (
     "tests/simulation/scenarios/test_failover.py::test_slow_servers_cause_no_election",
     "tests/simulation/scenarios/test_feed.py::test_a_reader_misses_nothing_when_no_server",
     "tests/simulation/scenarios/test_feed.py::test_every_change_is_seen_once",
+    "tests/simulation/scenarios/test_members.py::test_a_cluster_grows_from_one_server",
+    "tests/simulation/scenarios/test_members.py::test_a_write_at_a_server_that_is_removed",
     "tests/documentation/test_documents_claims.py",
     "tests/test_tiers.py::test_only_a_waived_prerequisite",
 )
