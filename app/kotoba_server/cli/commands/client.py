@@ -40,7 +40,7 @@ _CODE: Final = re.compile("[\\x00-\\x08\\x0b-\\x1f\\x7f-\\x9f]")
 """Control characters that can begin a terminal escape sequence."""
 _CYPHER: Final = re.compile(
     r"\s*(//|/\*|(MATCH|OPTIONAL|CREATE|MERGE|RETURN|WITH|UNWIND|CALL|SHOW|DROP|LOAD|FOREACH"
-    r"|EXPLAIN|PROFILE|TERMINATE|USE|CYPHER)\b)",
+    r"|EXPLAIN|PROFILE|TERMINATE|USE|CYPHER|LET|FOR|WHEN)\b)",
     re.IGNORECASE,
 )
 """The start of a Cypher statement."""
