@@ -43,7 +43,7 @@ def import_(url: str, options: ImportOptions) -> None:
     A running Bolt database, with its indexes and constraints, into an empty one:
       kotoba import --from neo4j://old-server:7687
 
-    With --bulk it is several times as fast. The cluster must be empty, and serves no other
+    With --bulk it is several times as fast. The database must be empty, and serves no other
     client until the load is verified; kotoba restore --give-up empties it again.
 
     With --update each row updates the node with its key, or creates it; unchanged nodes are not
