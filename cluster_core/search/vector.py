@@ -31,6 +31,9 @@ DIMENSIONS_MAX: Final = 4_096
 _DIMENSIONS: Final = "vector.dimensions"
 _SIMILARITY: Final = "vector.similarity_function"
 _QUANTIZATION: Final = "vector.quantization.enabled"
+_QUANTIZATION_TYPE: Final = "vector.quantization.type"
+_EXPANSION: Final = "vector.default_search_expansion_factor"
+"""Neo4j 2026's settings. The first selects :data:`_QUANTIZATION`; the second has no effect."""
 _M: Final = "vector.hnsw.m"
 _EF_CONSTRUCTION: Final = "vector.hnsw.ef_construction"
 _DEFAULTS: Final[Mapping[str, Value]] = {
@@ -50,6 +53,15 @@ def vector_config(index_config: Mapping[str, Value]) -> dict[str, Value]:
     config = dict(_DEFAULTS)
     for given, value in index_config.items():
         name = given.lower()
+        if name == _QUANTIZATION_TYPE:
+            if type(value) is not str or value.lower() not in ("none", "scalar", "binary"):
+                raise InvalidRequest(f"`{name}` must be 'none', 'scalar' or 'binary'")
+            config[_QUANTIZATION] = value.lower() != "none"
+            continue
+        if name == _EXPANSION:
+            if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 1:
+                raise InvalidRequest(f"`{name}` must be a number of at least 1")
+            continue
         if name in _INTEGERS_MAX:
             if type(value) is not int or not 1 <= value <= _INTEGERS_MAX[name]:
                 raise InvalidRequest(f"`{name}` must be an integer from 1 to {_INTEGERS_MAX[name]}")

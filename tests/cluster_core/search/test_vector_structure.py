@@ -82,6 +82,8 @@ def test_settings_are_normalized_and_get_defaults():
     }
     assert vector_config(config) == config
     assert "vector.dimensions" not in vector_config({})
+    newer = {"vector.quantization.type": "none", "vector.default_search_expansion_factor": 1.5}
+    assert vector_config(newer) == vector_config({"vector.quantization.enabled": False})
 
 
 @pytest.mark.parametrize(
@@ -90,6 +92,8 @@ def test_settings_are_normalized_and_get_defaults():
         *(("vector.dimensions", it) for it in (0, 4097, 3.0, True, "3", None)),
         ("vector.similarity_function", "dot"),
         ("vector.quantization.enabled", 1),
+        ("vector.quantization.type", "half"),
+        ("vector.default_search_expansion_factor", 0.5),
         ("vector.hnsw.m", 513),
         ("vector.hnsw.ef_construction", 0),
         ("fulltext.analyzer", "english"),
