@@ -204,6 +204,9 @@ class _ProjectionBinder:
             f"`{self.info.names[slot.index]}` is used next to an aggregate, but the rows are "
             "not grouped by it: make it a separate column, or aggregate in a preceding WITH"
         )
+        if self.clause.group_by is not None:
+            name = self.info.names[slot.index]
+            message = f"a column uses `{name}` outside an aggregate: add it to GROUP BY"
         return syntax_error("AmbiguousAggregationExpression", message, slot.start)
 
     def _undefined(self, slot: Slot) -> CypherError:

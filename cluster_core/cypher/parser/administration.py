@@ -17,6 +17,7 @@ from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import Constant, Expression, ListOf, MapOf, Parameter
 from cluster_core.cypher.parser.lexer import END, NUMBER, PARAMETER, STRING
 from cluster_core.cypher.parser.token_stream import TokenStream
+from cluster_core.cypher.parser.unsupported import NO_DEFAULT_LANGUAGE
 
 __all__ = ["administration_command", "shown_administration"]
 
@@ -266,6 +267,8 @@ def _create_database(parser: ExpressionParser, *, replace: bool = False) -> _Arg
 
 def _alter_database(parser: TokenStream) -> _Arguments:
     arguments = {"name": _database(parser), "if_exists": Constant(parser.accept("IF", "EXISTS"))}
+    if parser.accept("SET", "DEFAULT", "LANGUAGE"):
+        raise _unsupported(parser, NO_DEFAULT_LANGUAGE)
     if not parser.accept("SET", "OPTION", "TXLOGENRICHMENT"):
         raise _unsupported(parser, _NOT_ALTERED)
     return arguments | {"capture_mode": _string(parser)} | _waiting(parser)

@@ -12,9 +12,10 @@ from typing import Final
 
 from cluster_core.cypher.parser.lexer import PARAMETER, STRING
 
-__all__ = ["advice_at", "advice_on"]
+__all__ = ["NO_DEFAULT_LANGUAGE", "advice_at", "advice_on"]
 
 _BEGINNING: Final = ""
+NO_DEFAULT_LANGUAGE: Final = "DEFAULT LANGUAGE is not supported: Cypher 25 needs no prefix"
 _NO_VECTORS: Final = "Cypher 25's VECTOR type is not supported: use a list of numbers"
 _NO_UUIDS: Final = "Cypher 25's UUID type is not supported: use a string, such as randomUUID()"
 
@@ -32,7 +33,7 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     _NO_UUIDS: tuple(product((":", "TYPED", "<", "|"), ("UUID",))),
     "Cypher 25's graph types are not supported: write CREATE CONSTRAINT": (("CURRENT", "GRAPH"),),
     "Cypher 25's string interpolation is not supported: join the parts with +": (("S", STRING),),
-    "DEFAULT LANGUAGE is not supported: Cypher 25 needs no prefix": (("DEFAULT", "LANGUAGE"),),
+    NO_DEFAULT_LANGUAGE: (("DEFAULT", "LANGUAGE"),),
     "DISJOINT BY is not supported: leave it out, as batches that conflict are retried": (
         ("DISJOINT", "BY"),
     ),

@@ -152,7 +152,7 @@ async def test_mistakes_and_missing_features_are_named(node):
         "RETURN EXISTS { WHEN false THEN FINISH }": "must end with RETURN",
         "WHEN true THEN CALL () { CREATE () } IN TRANSACTIONS": "inside a subquery or WHEN",
         "CREATE () NEXT TERMINATE TRANSACTIONS 'x'": "TERMINATE can be combined only",
-        "FOR x IN [1] RETURN x, count(*) GROUP BY ()": "not grouped by it",
+        "FOR x IN [1] RETURN x, count(*) GROUP BY ()": "add it to GROUP BY",
         "MATCH REPEATABLE ELEMENTS ()-->+() RETURN 1": "needs an upper bound",
         "MATCH REPEATABLE ELEMENTS TRAIL ()-->() RETURN 1": "cannot be combined with TRAIL",
         "CREATE ACYCLIC ()": "path mode",
@@ -172,6 +172,7 @@ async def test_mistakes_and_missing_features_are_named(node):
         "SHOW CURRENT GRAPH TYPE": "graph types are not supported",
         "ALTER CURRENT GRAPH TYPE SET {}": "graph types are not supported",
         "CREATE DATABASE shop DEFAULT LANGUAGE CYPHER 25": "DEFAULT LANGUAGE is not supported",
+        "ALTER DATABASE neo4j SET DEFAULT LANGUAGE CYPHER 25": "DEFAULT LANGUAGE is not supported",
         "SHOW AUTH RULES": "authorization rules are not supported",
         "CALL () { CREATE () } IN CONCURRENT TRANSACTIONS DISJOINT BY AUTO": "DISJOINT BY is not",
     }.items():
