@@ -143,9 +143,7 @@ def test_every_value_index_and_constraint_is_copied(
     with GraphDatabase.driver(target.bolt_url) as copy:
         assert sorted(elements(copy)) == sorted(stored)
         assert answers(copy) == expected
-    *settings, users = json.loads(output.out)["not_carried_over"]
-    assert users == "users: neo4j"
-    assert {line.split()[0] for line in settings} <= {"vector.default_search_expansion_factor"}
+    assert json.loads(output.out)["not_carried_over"] == ["users: neo4j"]
 
 
 def test_the_source_reports_to_no_other_machine(source):

@@ -190,7 +190,8 @@ def test_an_index_that_only_memgraphs_command_lists_is_optional(command, omitted
 
 @pytest.mark.parametrize(("quantization", "is_enabled"), [("NONE", False), ("SCALAR", True)])
 def test_the_vector_indexes_of_neo4j_2026_keep_their_filters_and_labels(quantization, is_enabled):
-    options = {"indexConfig": {"vector.quantization.type": quantization}}
+    settings = {"vector.quantization.type": quantization}
+    options = {"indexConfig": settings | {"vector.default_search_expansion_factor": 1.5}}
     indexes = [
         row("filtered", "VECTOR", properties=["vector", "year", "tenant"], options=options),
         row("wide", "VECTOR", labelsOrTypes=["A", "B"], options=options),

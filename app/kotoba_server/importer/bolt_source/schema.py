@@ -173,6 +173,7 @@ def _config(kind: str, row: Mapping[str, Any], remarks: list[str]) -> dict[str, 
     if "options" not in row:
         remarks.append(f"the settings of the index {_name(row)}: the source does not list them")
     listed = dict((row.get("options") or {}).get("indexConfig") or {})
+    listed.pop("vector.default_search_expansion_factor", None)  # it would have no effect
     if quantization := listed.pop("vector.quantization.type", None):
         listed["vector.quantization.enabled"] = str(quantization).upper() != "NONE"
     config = {}
