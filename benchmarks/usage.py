@@ -15,6 +15,7 @@ __all__ = [
     "anonymous_mib",
     "core_percent",
     "cpu_s",
+    "file_sizes",
     "peak_mib",
     "process_cpu_s",
     "resident_mib",
@@ -76,6 +77,16 @@ def anonymous_mib(cluster: LocalCluster) -> list[float]:
 def peak_mib(cluster: LocalCluster) -> list[float]:
     """Return the highest resident memory that each server has had."""
     return [int(text.split("VmHWM:")[1].split()[0]) / 1024 for text in _read(cluster, "status")]
+
+
+def file_sizes(folder: Path) -> dict[Path, int]:
+    """Return the bytes of each file of a running server, which may delete files and folders."""
+    sizes = {}
+    for parent, _, names in os.walk(folder):
+        for path in (Path(parent, name) for name in names):
+            with suppress(FileNotFoundError):
+                sizes[path] = path.stat().st_size
+    return sizes
 
 
 def _read(cluster: LocalCluster, name: str) -> list[str]:

@@ -31,6 +31,7 @@ import orjson
 from benchmarks.graph.connection import Connection
 from benchmarks.graph.model import Graph
 from benchmarks.graph.questions import Kind, Questions
+from benchmarks.usage import file_sizes
 from cluster_core.graph.model.cid import cid_text
 from kotoba_client import Client
 from kotoba_server.daemon.dev_cluster import LocalCluster
@@ -154,10 +155,9 @@ def _loading(
     nodes, edges = load(cluster.urls[0], graph, cluster.folder, plan.load_s_max, say)
     (cluster.folder / _LOADED).touch()
     peak = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss / 1024
-    files = [*cluster.folder.rglob("*.sst"), *cluster.folder.rglob("*.log")]
-    return Loading(
-        nodes, edges, peak, _peaks_mib(cluster), sum(one.stat().st_size for one in files)
-    )
+    sizes = file_sizes(cluster.folder)
+    stored = sum(size for path, size in sizes.items() if path.suffix in (".sst", ".log"))
+    return Loading(nodes, edges, peak, _peaks_mib(cluster), stored)
 
 
 def load(

@@ -10,7 +10,6 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from statistics import fmean
@@ -24,7 +23,7 @@ from benchmarks.steady.loads import REPORT
 from benchmarks.steady.probes import PROBES, Bench, Mode, Probe, Sample, failures, percentile
 from benchmarks.transactions.report import table
 from benchmarks.transactions.targets import kotoba
-from benchmarks.usage import resident_mib
+from benchmarks.usage import file_sizes, resident_mib
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["Window", "draw", "report", "soak"]
@@ -92,14 +91,8 @@ def soak(bench: Bench, minutes: float) -> list[Window]:
 
 
 def _sizes(cluster: LocalCluster) -> dict[str, float]:
-    disk = max(sum(_file_sizes(server.data_dir)) for server in cluster.nodes.values())
+    disk = max(sum(file_sizes(server.data_dir).values()) for server in cluster.nodes.values())
     return {"memory": max(resident_mib(cluster)), "disk": disk / (1 << 20)}
-
-
-def _file_sizes(folder: Path) -> Iterator[int]:
-    for path in folder.rglob("*"):
-        with suppress(FileNotFoundError):  # a compaction has deleted it
-            yield path.stat().st_size
 
 
 def report(windows: Sequence[Window]) -> Iterator[str]:

@@ -14,6 +14,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from benchmarks.usage import file_sizes
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.settings import child_environment
 
@@ -102,8 +103,8 @@ def test_no_file_or_log_contains_a_key(cluster: LocalCluster) -> None:
     made = kotoba(cluster.urls[0], ADMIN, "keys", "create", "ops", "--role", "admin")
     keys = [ADMIN.encode(), made.stdout.strip().encode()]
     searched = 0
-    for path in cluster.folder.rglob("*"):
-        with contextlib.suppress(IsADirectoryError, FileNotFoundError):  # RocksDB deletes files
+    for path in file_sizes(cluster.folder):
+        with contextlib.suppress(FileNotFoundError):  # RocksDB deletes files
             content = path.read_bytes()
             searched += 1
             assert not any(key in content for key in keys), path
