@@ -317,13 +317,22 @@ def test_no_acknowledged_write_is_lost_in_any_operation(release):
     assert release.untyped == set(typed_in(DOCUMENT, under="Disaster recovery"))
 
 
+def delete_pods(release, *names):
+    """kubectl 1.34 can wait forever if one of several pods is recreated before it watches that."""
+    before = release.namespace.uids("pods")
+    deleted = {before[name] for name in names}
+    release.do(f"kubectl delete pod {' '.join(names)} --wait=false")
+    eventually(lambda: deleted.isdisjoint(release.namespace.uids("pods").values()), WITHIN_S)
+
+
 def test_the_last_volume_is_recovered_in_maintenance_mode(release):
     install(release)
     with release.load():
         release.check(3)
     release.check_data(release.service)
     before = release.get("graph-0", "/v1/status")["cluster_id"]
-    release.do("kubectl delete pvc data-graph-{1,2} --wait=false; kubectl delete pod graph-{1,2}")
+    release.do("kubectl delete pvc data-graph-{1,2} --wait=false")
+    delete_pods(release, "graph-1", "graph-2")
     function, *commands = release.commands("Disaster recovery")
     release.namespace.functions += f"\n{function}"
     for command in commands:
@@ -372,7 +381,7 @@ def test_empty_and_outdated_volumes_never_start_a_second_cluster(release):
 
     cluster = release.get("graph-3", "/v1/status")["cluster_id"]
     release.do("kubectl delete pvc data-graph-{0,1,2} --wait=false")
-    release.do("kubectl delete pod graph-{0,1,2}")
+    delete_pods(release, "graph-0", "graph-1", "graph-2")
     for founder in ("graph-0", "graph-1", "graph-2"):
         release.wait_until_it_says(founder, "graph-3 reaches only 1 of 4")
         assert release.get(founder, "/v1/status")["cluster_id"] is None
