@@ -339,7 +339,7 @@ def _require_creatable(pattern: PathPattern, scope: Scope, *, merging: bool) -> 
     conditions = [it.where for it in (*pattern.nodes, *pattern.relationships) if it.where]
     is_plain = pattern.mode == "trail" and not (pattern.shortest or pattern.selector)
     if not is_plain or pattern.where or conditions:
-        message = "a CREATE or MERGE pattern can have no WHERE, path selector or path mode"
+        message = "WHERE, path selectors and path modes are not allowed in CREATE or MERGE"
         raise syntax_error("UnexpectedSyntax", message, pattern.start)
     for it in pattern.relationships:
         if it.variable is not None:

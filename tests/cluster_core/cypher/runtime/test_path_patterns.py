@@ -116,7 +116,7 @@ async def test_a_statement_that_writes_sees_its_own_relationships(node):
         ("MATCH (()-[r]->()-[r]->())+", "used twice"),
         ("MATCH (()-[r]->())+ ()-[r*]->()", "used twice"),
         ("MATCH SHORTEST 0 ()-->+()", "positive integer"),
-        ("MATCH SHORTEST $k ()-->+()", "positive integer"),
+        ("MATCH SHORTEST 1.5 ()-->+()", "positive integer"),
         ("MATCH SHORTEST ()-->+()", "number of paths"),
         ("MATCH SHORTEST 2 (a)-->+(), (a)-->()", "of its own"),
         ("MATCH shortestPath(((a)-->(b))+)", "exactly two nodes"),
