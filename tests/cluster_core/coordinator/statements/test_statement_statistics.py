@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import tracemalloc
 from random import Random
 
@@ -92,7 +93,7 @@ async def test_no_literal_parameter_comment_or_password_is_kept(cluster, stateme
     await rows_of(cluster, statement, secret="zqxj")
     kept = repr([*cluster.node.activity.local.statements.entries(None, None)])
     assert "zqxj" not in kept
-    assert "0210" not in kept
+    assert "0210" not in re.sub(r"(_m?s|weight)=[\d.]+", "", kept)  # times have any digits
     assert "Entry" in kept or "USER" in statement
 
 
