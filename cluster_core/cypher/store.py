@@ -46,7 +46,7 @@ from cluster_core.graph.indexes.definitions import SearchSchema, default_name
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
-from cluster_core.search.filters import Condition
+from cluster_core.search.conditions import Condition
 
 __all__ = [
     "BatchOutcome",

@@ -7,11 +7,11 @@ every condition is a set of key ranges. A missing property has the key of null.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from threading import Lock
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -20,8 +20,9 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.values import Value
+from cluster_core.search.conditions import Condition
 
-__all__ = ["Condition", "Filters", "Keys"]
+__all__ = ["Filters", "Keys"]
 
 Keys = tuple[bytes, ...]
 """The order keys of an entity's filter properties."""
@@ -30,17 +31,6 @@ _KEY_BYTES: Final = 40
 """The header of a key's object."""
 _RANGE_US: Final = 8
 _ROWS_PER_US: Final = 500
-
-
-class Condition(NamedTuple):
-    """A property's key lies in one of the ``ranges``, which are half-open, sorted and disjoint."""
-
-    property: str
-    ranges: list[tuple[bytes, bytes]]
-
-    def holds_for(self, key: bytes) -> bool:
-        after = bisect_right(self.ranges, key, key=lambda it: it[0])
-        return after > 0 and key < self.ranges[after - 1][1]
 
 
 class _SortedRows:

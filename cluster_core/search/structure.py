@@ -21,7 +21,7 @@ from typing import ClassVar, NamedTuple, Protocol, TypeVar
 
 from cluster_core.columns.arrays import Array
 from cluster_core.graph.model.values import Value
-from cluster_core.search.filters import Condition
+from cluster_core.search.conditions import Condition
 from cluster_core.search.workers import Spend, unmetered
 
 __all__ = ["Hits", "Structure"]

@@ -18,7 +18,8 @@ from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.columns.similarity import SIMILARITIES
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
-from cluster_core.search.filters import Condition, Filters, Keys
+from cluster_core.search.conditions import Condition
+from cluster_core.search.filters import Filters, Keys
 from cluster_core.search.structure import Hits
 from cluster_core.search.vector_graph import GraphOptions
 from cluster_core.search.vector_space import VectorSpace

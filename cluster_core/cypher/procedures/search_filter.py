@@ -13,7 +13,7 @@ from cluster_core.cypher.comparison import equal, less_or_equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.values import Datum, Element, Path
 from cluster_core.graph.model.ordering import family_range, order_key
-from cluster_core.search.filters import Condition
+from cluster_core.search.conditions import Condition
 
 __all__ = ["condition_of"]
 

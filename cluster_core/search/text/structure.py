@@ -19,7 +19,7 @@ import numpy as np
 from cluster_core.columns.arrays import EMPTY, Array
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
-from cluster_core.search.filters import Condition
+from cluster_core.search.conditions import Condition
 from cluster_core.search.structure import Hits
 from cluster_core.search.text.analyzers import analyzer_named
 from cluster_core.search.text.candidates import CandidateSearch

@@ -11,7 +11,7 @@ from cluster_core.cypher.procedures.search_filter import condition_of
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Date, DateTime, Duration, LocalTime, Time
-from cluster_core.search.filters import Condition
+from cluster_core.search.conditions import Condition
 from cluster_core.search.vector import VectorStructure
 
 pytestmark = pytest.mark.asyncio

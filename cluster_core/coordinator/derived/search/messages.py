@@ -13,7 +13,7 @@ from cluster_core.common.deadlines import Milliseconds
 from cluster_core.common.types import Partition
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.scan.host import ReadPoint
-from cluster_core.search.filters import Condition
+from cluster_core.search.conditions import Condition
 from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["SEARCH", "SearchAnswer", "SearchRequest"]
