@@ -136,7 +136,7 @@ SEARCH_PROCEDURES: Final[dict[Of, Procedure]] = {
     "nodes": _search_procedure("nodes", Kind.NODE),
     "edges": _search_procedure("edges", Kind.RELATIONSHIP),
 }
-"""What a ``SEARCH`` clause calls. They are in no table, so no statement can name them."""
+"""The procedures behind ``SEARCH``. They are not registered, so ``CALL`` cannot reach them."""
 
 TABLE: Final = (
     *_queries("nodes", "node", Kind.NODE),

@@ -36,7 +36,7 @@ _UNIQUENESS: Final = {
         for scope in ("GLOBAL", "LEVEL", "PATH", "RECENT")
     },
 }
-"""What must not repeat, and where."""
+"""For each uniqueness mode, the kind of element that is unique, and the scope of the check."""
 
 
 class Branch(NamedTuple):
