@@ -13,7 +13,12 @@ from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.apoc.dynamic import results
 from cluster_core.cypher.procedures.apoc.export_cypher import CypherFormat
-from cluster_core.cypher.procedures.apoc.export_formats import CsvFormat, Format, JsonFormat
+from cluster_core.cypher.procedures.apoc.export_formats import (
+    CsvFormat,
+    Format,
+    JsonFormat,
+    TableFormat,
+)
 from cluster_core.cypher.procedures.apoc.export_graphml import GraphMlFormat
 from cluster_core.cypher.procedures.arguments import (
     elements_of,
@@ -88,19 +93,19 @@ class _Export:
     def query(self, text: Datum) -> _Texts:
         parameters = option(self._config, "params", Kind.MAP, {})
         parts = results(self._call, present(text, "query"), parameters)
-        if not self._format.is_for_graphs:
-            return self._table(parts)
+        if isinstance(self._format, TableFormat):
+            return self._table(self._format, parts)
         return self._listed("statement", partial(self._elements_of, parts))
 
-    async def _table(self, parts: AsyncGenerator[Table, None]) -> _Texts:
+    async def _table(self, table: TableFormat, parts: AsyncGenerator[Table, None]) -> _Texts:
         async with aclosing(parts):
             async for part in parts:
                 if not self._source:
                     self._source = f"statement: cols({len(part.columns)})"
-                    yield self._format.begin_rows(part.columns)
+                    yield table.begin_rows(part.columns)
                 await self._call.load(_ends_in(part.rows))
                 for row in part.rows:
-                    yield await self._counted(self._format.row(row))
+                    yield await self._counted(table.row(row))
         yield self._format.end()
 
     async def _elements_of(self, parts: AsyncGenerator[Table, None]) -> list[Element]:
@@ -124,7 +129,7 @@ class _Export:
         async def find() -> list[Element]:
             found = await elements_of(self._call, "nodes", nodes)
             found += await elements_of(self._call, "edges", relationships)
-            return list(dict.fromkeys(found)) if self._format.is_for_graphs else found
+            return found if isinstance(self._format, TableFormat) else list(dict.fromkeys(found))
 
         return self._listed(noun, find)
 

@@ -69,7 +69,6 @@ def _field(key: str) -> str:
 
 class CypherFormat(Format):
     name = "cypher"
-    is_for_graphs = True
 
     def __init__(self, functions: FunctionContext, config: Datum) -> None:
         super().__init__(functions)

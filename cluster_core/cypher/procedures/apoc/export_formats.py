@@ -17,7 +17,7 @@ from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.procedures.arguments import flag_option, option
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship, kind_of
 
-__all__ = ["CsvFormat", "Format", "JsonFormat"]
+__all__ = ["CsvFormat", "Format", "JsonFormat", "TableFormat"]
 
 _NEEDS_QUOTES: Final = re.compile(r'[",;\t\r\n]')
 """A spreadsheet may split at any of the usual delimiters, and then find a formula."""
@@ -35,19 +35,11 @@ class Format(ABC):
     """The state of one export. A graph is its nodes, :meth:`middle`, and its relationships."""
 
     name: str
-    is_for_graphs = False
-    """It has no rows: of a result, it writes the nodes and relationships."""
 
     def __init__(self, functions: FunctionContext) -> None:
         self._functions = functions
         self.counts: Counter[str] = Counter()
         """The ``nodes``, ``relationships`` and ``properties`` written."""
-
-    def begin_rows(self, columns: Sequence[str]) -> str:
-        raise NotImplementedError
-
-    def row(self, values: Sequence[Datum]) -> str:
-        raise NotImplementedError
 
     def keys_of(self, element: Element) -> Iterable[Datum]:
         """Return what :meth:`begin_graph` must know of an element. It gets them all, sorted."""
@@ -76,7 +68,17 @@ class Format(ABC):
         self.counts["nodes" if type(element) is Node else "relationships"] += 1
 
 
-class CsvFormat(Format):
+class TableFormat(Format):
+    """A format that can write a result's rows. Others write its nodes and relationships."""
+
+    @abstractmethod
+    def begin_rows(self, columns: Sequence[str]) -> str: ...
+
+    @abstractmethod
+    def row(self, values: Sequence[Datum]) -> str: ...
+
+
+class CsvFormat(TableFormat):
     name = "csv"
 
     def __init__(self, functions: FunctionContext, config: Datum) -> None:
@@ -152,7 +154,7 @@ class CsvFormat(Format):
         return {"id": self._id(value), **shown, "properties": value.current_properties()}
 
 
-class JsonFormat(Format):
+class JsonFormat(TableFormat):
     name = "json"
 
     def __init__(self, functions: FunctionContext, config: Datum) -> None:

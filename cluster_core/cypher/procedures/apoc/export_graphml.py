@@ -53,7 +53,6 @@ def _common(types: set[str]) -> str:
 
 class GraphMlFormat(Format):
     name = "graphml"
-    is_for_graphs = True
 
     def __init__(self, functions: FunctionContext, config: Datum) -> None:
         super().__init__(functions)
