@@ -130,6 +130,16 @@ def _reads_unfinished_set(difference: Difference) -> bool:
     return theirs == ours
 
 
+def _prunes_empty_repetition(difference: Difference) -> bool:
+    """Where duplicates do not matter, Neo4j loses the acyclic paths that skip a repetition."""
+    _, _, statement, neo4j, kotoba = difference
+    repetition = r"ACYCLIC \S+\{0,\d+\}\(\w+\)-"
+    is_pruned = re.search(
+        rf"{repetition}(?:(?! NEXT ).)* (DISTINCT|UNION(?! ALL)) ", statement.text
+    )
+    return bool(is_pruned) and not surplus(neo4j, kotoba)
+
+
 def _toggles_labels(difference: Difference) -> bool:
     """Neo4j runs both clauses for one row after the other. The net change must be the same."""
     _, _, statement, neo4j, kotoba = difference
@@ -150,6 +160,7 @@ _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 KNOWN: Final = (
     Known("Leniency", "accepted", _is_restricted),
     Known("Faults of Neo4j", "rows", _reads_unfinished_set),
+    Known("Faults of Neo4j", "rows", _prunes_empty_repetition),
     Known("Leniency", "accepted", _when(text=r"(COUNT|COLLECT|EXISTS) {", neo4j="inside of aggr")),
     Known("Faults of Neo4j", "accepted", _loses_import),
     *(
