@@ -29,6 +29,8 @@ class ResourceGovernor:
     """The memory budget that all statements on a server share."""
 
     memory: MemoryBudget = field(default_factory=MemoryBudget)
+    has_threads: bool = True
+    """False in the simulator, where a slow regular expression is matched inline."""
     depth: int = 0
     """The number of statements that are waiting for this one, which is their dynamic Cypher."""
     outer_bytes: int = 0

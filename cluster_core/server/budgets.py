@@ -36,7 +36,7 @@ class Budgets:
             memory.shortages,
         )
         self.admission: Final = Admission(limits, memory.shortages)
-        self.governor: Final = ResourceGovernor(memory)
+        self.governor: Final = ResourceGovernor(memory, has_threads)
         self.column_caches: Final = CachePool()
         self.search_memories: Final[list[SearchMemory]] = []
         self._has_threads = has_threads

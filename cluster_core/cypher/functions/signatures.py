@@ -5,16 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Digest
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 
 __all__ = ["Accumulator", "Aggregate", "Function", "FunctionContext", "Meter", "Signature"]
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,9 +42,14 @@ class Meter(Protocol):
 
     patterns: dict[object, str]
     """The regular expression that each user of one has compiled last."""
+    matcher: Matcher
 
     def charge(self, work: int) -> None:
         """Count microseconds of work that is about to be done. Raises TooLarge."""
+        ...
+
+    async def resumed(self, compute: Callable[[], T]) -> T:
+        """Return the result of ``compute``, which is called again after each slow match."""
         ...
 
 

@@ -1,11 +1,9 @@
 """Backtracking with a time limit, for the patterns that RE2 cannot run. It uses ``regex``.
 
-A match runs on the event loop, so it has a time limit, and the time that it took is charged: the
-statement then gives way before its next row. The library's timeout alone would not bound the work:
+``matcher.py`` decides where a match runs. The library's timeout alone would not bound the work:
 
 - It reads the clock once in 256 operations, each of which may scan the whole text. So a long text
   gets a slower, *stepwise* form of the pattern, in which each character is an operation.
-- Its clock is the CPU time of all threads. So a match that had too little of it is tried again.
 - Compiling has no timeout, and copies a repeated part once for each required repetition. So the
   size of the result is bounded first.
 """
@@ -14,30 +12,25 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from functools import lru_cache, partial
-from time import thread_time
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from cluster_core.cypher.regex import charsets
 from cluster_core.cypher.regex.charsets import CharSet
+from cluster_core.cypher.regex.matcher import Job, Matcher
 from cluster_core.cypher.regex.translation import LOOK_AROUND, parse_for_backtracking, refusal
 from cluster_core.errors import TooLarge
 
-__all__ = ["TIME_S_MAX", "Backtracker"]
+__all__ = ["Backtracker"]
 
-TIME_S_MAX: Final = 0.025
-_CHARACTER_S: Final = 2e-6
-_LONG_TIME_S_MAX: Final = 0.1
-"""A text gets further time for each character, up to this in all."""
-_ATTEMPTS_MAX: Final = 3
-_FAIR_SHARE: Final = 0.75
-"""A match that had this share of its time for itself is not tried again."""
-_CALL_WORK: Final = 10
-"""The microseconds of a match that finds its answer at once. They do not count against the time."""
 _SCAN_MAX: Final = 1 << 15
 """Characters of the text times members of the largest class, up to which no steps are needed."""
 _PASS_MAX: Final = 1 << 23
 """Characters times all members: even the stepwise form seeks a first character in one operation."""
+_SLICED_SCAN_SHARE: Final = 4
+"""On the event loop a text may have a quarter of the length that needs no steps, so that 256 scans
+take about 3 ms."""
+_SLICED_LENGTH_MIN: Final = 256
 _MEMBERS_MAX: Final = 2_000
 """Groups and members of classes in a pattern. Each takes the library about 30 µs to parse."""
 _NODES_MAX: Final = 10_000
@@ -59,23 +52,22 @@ class Backtracker:
         self._stepwise: Any = None
         self._plain_length_max = _SCAN_MAX // max(writer.widest, writer.members // 8, 2)
         self._length_max = _PASS_MAX // max(writer.members, 16)
+        self._sliced_length_max = max(
+            self._plain_length_max // _SLICED_SCAN_SHARE, _SLICED_LENGTH_MIN
+        )
         self.groups: int = self._plain.groups
         self.work: int = 2 * work + 30 * writer.members + whole.nodes
         """The microseconds that compiling took."""
 
-    def matches(self, text: str, charge: Callable[[int], None]) -> bool:
-        fullmatch = self._program(text, charge).fullmatch
-        return _timed(partial(fullmatch, text), _time_s_for(text), charge)[0] is not None
+    def matches(self, text: str, charge: Callable[[int], None], matcher: Matcher) -> bool:
+        return any(self.spans(text, charge, matcher, searches=False))
 
-    def search_all(self, text: str, charge: Callable[[int], None]) -> Iterator[Any]:
-        """Yield the library's matches from left to right. They share one time limit."""
-        search, position, left_s = self._program(text, charge).search, 0, _time_s_for(text)
-        while position <= len(text):
-            match, left_s = _timed(partial(search, text, position), left_s, charge)
-            if match is None:
-                return
-            yield match
-            position = match.end() + (match.start() == match.end())
+    def spans(
+        self, text: str, charge: Callable[[int], None], matcher: Matcher, *, searches: bool
+    ) -> Iterator[Any]:
+        """See :meth:`Matcher.spans`."""
+        job = Job(self._program(text, charge), text, searches, len(text) <= self._sliced_length_max)
+        return matcher.spans(job, charge)
 
     def _program(self, text: str, charge: Callable[[int], None]) -> Any:
         if len(text) <= self._plain_length_max:
@@ -103,33 +95,6 @@ def _compiled(text: str) -> Any:
         raise refusal(getattr(error, "msg", "its groups are nested too deeply")) from None
     finally:
         regex.purge()  # the library's own cache would keep 500 patterns
-
-
-def _time_s_for(text: str) -> float:
-    return min(TIME_S_MAX + _CHARACTER_S * len(text), _LONG_TIME_S_MAX)
-
-
-def _timed(
-    find: Callable[..., Any], left_s: float, charge: Callable[[int], None]
-) -> tuple[Any, float]:
-    """Return the match or None, and the time that is left. Raises TooLarge."""
-    for attempt in range(_ATTEMPTS_MAX):
-        began_s = thread_time()
-        try:
-            # Releasing the interpreter lock would mean waiting for it at each clock reading.
-            match = find(concurrent=False, timeout=max(left_s, 0) * 2**attempt)
-        except TimeoutError:
-            match = False
-        spent_s = thread_time() - began_s
-        charge(_CALL_WORK + int(spent_s * 1e6))
-        if match is not False:
-            return match, left_s - max(spent_s - _CALL_WORK / 1e6, 0)
-        if spent_s > _FAIR_SHARE * left_s:
-            break
-    limit_ms = round(1_000 * TIME_S_MAX)
-    message = f"this regular expression backtracks for more than {limit_ms} ms on one string"
-    hint = "avoid nested repetition, shorten the text, or use no look-around and no backreference"
-    raise TooLarge(f"{message}: {hint}", limit=limit_ms)
 
 
 class _Piece(NamedTuple):

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.regex.backtracking import Backtracker
+from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.regex.translation import Translation, refusal, translate
 from cluster_core.errors import TooLarge
 
@@ -39,12 +40,15 @@ _PADDING_WORK: Final = 1
 """Microseconds to pad one character."""
 
 
-def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
-    """Return True if all of ``text`` matches. ``charge`` first gets the cost in microseconds."""
+def matches(text: str, pattern: str, charge: Callable[[int], None], matcher: Matcher) -> bool:
+    """Return True if all of ``text`` matches. ``charge`` first gets the cost in microseconds.
+
+    Raises SlowMatch, for which the caller must wait.
+    """
     if isinstance(found := _translated(pattern), str):
         raise CypherError("SemanticError", "InvalidArgumentValue", found)
     if isinstance(found, Backtracker):
-        return found.matches(text, charge)
+        return found.matches(text, charge, matcher)
     translation, program = found
     if translation.anchors.need_padding:
         charge(_PADDING_WORK * len(text))

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.regex.backtracking import Backtracker
+from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.regex.matching import STEPS_MAX, compiled, require_short
 from cluster_core.cypher.regex.translation import translate
 from cluster_core.errors import TooLarge
@@ -52,7 +53,9 @@ class _LinearSearcher:
         self.work: int = self._compiled.programsize + translation.work + 30 * len(pattern)
         """The microseconds that compiling took."""
 
-    def find_all(self, text: str, charge: Callable[[int], None]) -> Iterator[Found]:
+    def find_all(
+        self, text: str, charge: Callable[[int], None], matcher: Matcher
+    ) -> Iterator[Found]:
         """Yield the matches from left to right. ``charge`` gets their cost in microseconds."""
         charge(len(text) if self._is_padded else 1)
         padded = self._translation.anchors.padded(text) if self._is_padded else text
@@ -85,10 +88,13 @@ class _LinearSearcher:
 
 
 class _BacktrackingSearcher(Backtracker):
-    def find_all(self, text: str, charge: Callable[[int], None]) -> Iterator[Found]:
-        for match in self.search_all(text, charge):
-            charge(self.groups)
-            yield Found(match.start(), match.end(), [match[0], *match.groups()])
+    def find_all(
+        self, text: str, charge: Callable[[int], None], matcher: Matcher
+    ) -> Iterator[Found]:
+        for spans in self.spans(text, charge, matcher, searches=True):
+            pairs = zip(spans[::2], spans[1::2], strict=True)
+            groups = [None if start < 0 else text[start:end] for start, end in pairs]
+            yield Found(spans[0], spans[1], groups)
 
 
 Searcher: TypeAlias = _LinearSearcher | _BacktrackingSearcher

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable,
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import chain, islice
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.columns.shard import Traffic
@@ -23,12 +23,14 @@ from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
+from cluster_core.cypher.regex.matcher import Job, Matcher, SlowMatch
 from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, scalars_weight, weight
 from cluster_core.cypher.statements import Program
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
+from cluster_core.cypher.values import Datum, Element, Node, NotLoaded, Path, Relationship
 from cluster_core.errors import TooLarge
 
+T = TypeVar("T")
 Row: TypeAlias = list[Datum]
 """One value per slot. The operator that holds a row owns it and may modify it."""
 Rows: TypeAlias = list[Row]
@@ -147,6 +149,9 @@ class ExecutionContext:
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
+        value_work = _UNPAUSED_VALUES * limits.cypher_value_bytes_max // _BYTES_PER_WORK
+        self._unpaused_max = max(UNPAUSED_MAX, value_work)
+        self.matcher = Matcher(self._unpaused_max, has_threads=governor.has_threads)
         self.prepare: Callable[[str, LimitConfig, str], Awaitable[Program]] | None = None
         """Prepares the dynamic Cypher of a procedure."""
 
@@ -198,7 +203,7 @@ class ExecutionContext:
         return self.parameter_ids.union(map(id, islice(items, _PARAMETER_ROWS_MAX)))
 
     async def pause(self) -> None:
-        self.work = 0
+        self.work, self.matcher.unpaused_s = 0, 0.0
         self.scheduler.count(PAUSE_AFTER)
         await give_way()
 
@@ -206,6 +211,37 @@ class ExecutionContext:
         self.work += work
         if self.work > PAUSE_AFTER or (work >= TIMED_WORK_MIN and self.scheduler.is_overdue()):
             await self.pause()
+
+    async def resumed(self, compute: Callable[[], T], job: Job | None = None) -> T:
+        """Call ``compute`` until it lacks no slow match and no record. It is known to need ``job``.
+
+        Each call repeats the one before, random values included, and gets one match further.
+        """
+        memo: dict[Hashable, Any] = {}
+        missing: Job | Element | None = job
+        held = 0
+        try:
+            while True:
+                if isinstance(missing, Job):
+                    outcome = memo[missing.key] = await self.matcher.finish(missing)
+                    held += (size := weight(missing.text) + outcome[0].itemsize * len(outcome[0]))
+                    self.take(kept=size)
+                    await self.pause()
+                elif missing is not None:
+                    await self.load([missing])
+                    await self.spend(READ_WORK)
+                self.matcher.memo, supplied = memo, missing
+                try:
+                    return compute()
+                except SlowMatch as slow:
+                    missing = slow.job
+                except NotLoaded as unloaded:
+                    missing = unloaded.element
+                finally:
+                    self.matcher.memo = None
+                assert missing is not supplied
+        finally:
+            self.kept_bytes -= held
 
     def handle(self, value: Datum) -> int:
         """Charge for one pass over ``value``, and return its weight. Raises TooLarge."""
@@ -223,11 +259,10 @@ class ExecutionContext:
     def charge(self, work: int) -> None:
         """Count work that is about to be done without yielding. Raises TooLarge."""
         self.work += work
-        if self.work > UNPAUSED_MAX:
+        if self.work > self._unpaused_max:
             most = self.limits.cypher_value_bytes_max
-            if self.work > _UNPAUSED_VALUES * most // _BYTES_PER_WORK:
-                detail = "one expression processes too much data: split it with WITH, or UNWIND"
-                raise TooLarge.beyond("cypher_value_bytes_max", most, detail)
+            detail = "one expression processes too much data: split it with WITH, or UNWIND"
+            raise TooLarge.beyond("cypher_value_bytes_max", most, detail)
         self.scheduler.count(work)
 
     def members_of(self, items: list[Datum], asker: object) -> frozenset[Hashable] | None:

@@ -14,6 +14,7 @@ from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions import closures, kernels
 from cluster_core.cypher.runtime.vectors import Numbers
+from tests.cluster_core.cypher.regex.inline import INLINE
 
 OPERATORS = closures._BINARY | {
     ".": operators.property_of,
@@ -21,7 +22,7 @@ OPERATORS = closures._BINARY | {
     "unary -": operators.negate,
     "IN": comparison.is_in,
     "=~": lambda text, pattern: (
-        matching.matches(text, pattern, int) if type(text) is type(pattern) is str else None
+        matching.matches(text, pattern, int, INLINE) if type(text) is type(pattern) is str else None
     ),
 }
 

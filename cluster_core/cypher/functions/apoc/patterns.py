@@ -52,7 +52,7 @@ def _replace(meter: Meter, text: str, pattern: str, replacement: str) -> str:
     meter.charge(len(replacement))
     template: list[str | int] | None = None
     parts, position, size = [], 0, len(text)
-    for found in searcher.find_all(text, meter.charge):
+    for found in searcher.find_all(text, meter.charge, meter.matcher):
         template = template or list(_template(replacement, searcher))
         meter.charge(len(template) // 4)
         parts.append(text[position : found.start])
@@ -68,7 +68,7 @@ def _split(meter: Meter, text: str, pattern: str, limit: int = 0) -> list[str]:
     """With a ``limit`` of 0, trailing empty strings are dropped."""
     parts: list[str] = []
     position = 0
-    for found in _searcher(meter, pattern, _split).find_all(text, meter.charge):
+    for found in _searcher(meter, pattern, _split).find_all(text, meter.charge, meter.matcher):
         if len(parts) + 1 == limit:
             break
         if found.end:
@@ -85,7 +85,7 @@ def _groups(meter: Meter, text: str | None, pattern: str | None) -> list[list[st
         return []
     matches: list[Found] = []
     size = 0
-    for found in _searcher(meter, pattern, _groups).find_all(text, meter.charge):
+    for found in _searcher(meter, pattern, _groups).find_all(text, meter.charge, meter.matcher):
         require_room(size := size + sum(ITEM_BYTES + len(it or "") for it in found.groups))
         matches.append(found)
     return bounded([found.groups for found in matches])

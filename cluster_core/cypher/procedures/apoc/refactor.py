@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
 from contextlib import aclosing
+from functools import partial
 from typing import Final
 
 from cluster_core.cypher.comparison import equivalence_key
@@ -49,12 +50,11 @@ class _PropertyRules:
 
     async def _mode_of(self, name: str) -> str:
         if name not in self._by_name:
-            self._by_name[name] = self._default
+            self._by_name[name], meter = self._default, self._call.meter
             for pattern, mode in self._by_pattern.items():
-                work = [matching.compiling_work(pattern)]
-                is_match = matching.matches(name, pattern, work.append)
-                await self._call.spend(sum(work))
-                if is_match:
+                await self._call.spend(matching.compiling_work(pattern))
+                matches = partial(matching.matches, name, pattern, meter.charge, meter.matcher)
+                if await meter.resumed(matches):
                     self._by_name[name] = mode
                     break
         return self._by_name[name].lower()

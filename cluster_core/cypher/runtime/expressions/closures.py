@@ -21,7 +21,7 @@ from cluster_core.graph.model.temporal import Duration
 __all__ = ["ERROR_WORK", "Closure", "closure_of", "label_test", "reader_of"]
 
 Closure: TypeAlias = Callable[[Row, ExecutionContext], Datum]
-"""Evaluates an expression for one row. Raises NotLoaded if it needs an unloaded record."""
+"""Evaluates an expression for one row. Raises NotLoaded or SlowMatch if it must wait."""
 Parts: TypeAlias = Callable[[Expression], Closure]
 
 ERROR_WORK: Final = 20
@@ -240,7 +240,7 @@ def _matching(left: Closure, right: Closure, start: int) -> Closure:
             if run.patterns.get(matches) != pattern:
                 run.charge(matching.compiling_work(pattern))
                 run.patterns[matches] = pattern
-            return matching.matches(text, pattern, run.charge)
+            return matching.matches(text, pattern, run.charge, run.matcher)
         except CypherError as error:
             raise error.at(start) from None
 
@@ -345,7 +345,20 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
             run.handle(result)
         return result
 
-    return called
+    return _drawn_once(called) if function.random else called
+
+
+def _drawn_once(draw: Closure) -> Closure:
+    """A row that is evaluated again after a slow match must ask for the same match."""
+
+    def drawn(row: Row, run: ExecutionContext) -> Datum:
+        if (memo := run.matcher.memo) is None:
+            return draw(row, run)
+        if drawn not in memo:
+            memo[drawn] = draw(row, run)
+        return memo[drawn]
+
+    return drawn
 
 
 def _coalesce(arguments: list[Closure]) -> Closure:

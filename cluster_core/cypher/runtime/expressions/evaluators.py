@@ -13,6 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -21,6 +22,7 @@ from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
+from cluster_core.cypher.regex.matcher import SlowMatch
 from cluster_core.cypher.runtime import vectors
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import (
@@ -135,7 +137,7 @@ class Tolerant(BatchEvaluator):
 
 @dataclass(frozen=True, slots=True)
 class Plain(Evaluator):
-    """An expression without loops or subqueries. Its closure loads records on demand."""
+    """An expression without loops or subqueries. It waits for records and slow matches."""
 
     closure: Closure
     size: int = 1
@@ -167,6 +169,8 @@ class Plain(Evaluator):
             value = self.closure(row, run)
         except NotLoaded:
             return (await self.column(run, [row]))[0]
+        except SlowMatch as slow:
+            value = await run.resumed(partial(self.closure, row, run), slow.job)
         if self.makes and type(value) in BULKY:
             run.take(passing=run.handle(value))
         run.work += 1 + self.size // 4
@@ -184,6 +188,8 @@ class Plain(Evaluator):
                 value = closure(row, run)
             except NotLoaded as missing:
                 value, unloaded[len(values)] = None, missing.element
+            except SlowMatch as slow:
+                value = await run.resumed(partial(closure, row, run), slow.job)
             values.append(value)
             if makes and type(value) in BULKY and id(value) not in run.parameter_ids:
                 run.take(passing=run.handle(value))
@@ -206,6 +212,9 @@ class Plain(Evaluator):
                 value = values[index] = self.closure(rows[index], run)
             except NotLoaded as missing:
                 value, still[index] = None, missing.element
+            except SlowMatch as slow:
+                again = partial(self.closure, rows[index], run)
+                value = values[index] = await run.resumed(again, slow.job)
             assert still.get(index) is not element
             if self.makes and type(value) in BULKY:
                 run.take(passing=run.handle(value))

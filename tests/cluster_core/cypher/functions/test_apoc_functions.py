@@ -14,6 +14,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.regex.search import searcher_of
 from cluster_core.errors import TooLarge
+from tests.cluster_core.cypher.regex.inline import INLINE
 from tests.cluster_core.cypher.town import TOWN, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -290,9 +291,9 @@ async def test_bad_or_excessive_arguments_are_refused(town, call, error):
 
 def test_the_groups_of_a_pattern_count_towards_the_bound_of_a_search():
     searcher, text = searcher_of("(x*)" * 500), "x" * 5_000
-    assert next(searcher.find_all(text[:9], lambda work: None)).end == 9
+    assert next(searcher.find_all(text[:9], lambda work: None, INLINE)).end == 9
     with pytest.raises(TooLarge, match="too long for this regular expression"):
-        next(searcher.find_all(text, lambda work: None))
+        next(searcher.find_all(text, lambda work: None, INLINE))
 
 
 def test_a_search_finds_what_a_backtracking_engine_finds():
@@ -306,5 +307,5 @@ def test_a_search_finds_what_a_backtracking_engine_finds():
         while position <= len(text) and (it := re.compile(pattern).search(text, position)):
             expected.append((*it.span(), [it[0], *it.groups()]))
             position = it.end() + (not it[0])
-        found = searcher_of(pattern).find_all(text, lambda work: None)
+        found = searcher_of(pattern).find_all(text, lambda work: None, INLINE)
         assert list(found) == expected, (pattern, text)

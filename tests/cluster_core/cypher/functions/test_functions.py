@@ -21,6 +21,7 @@ from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.cypher.data import EDGES
+from tests.cluster_core.cypher.regex.inline import INLINE
 
 CONTEXT = FunctionContext(1_709_208_000_000, random.Random(0), lambda _: bytes(32))
 """Noon of 2024-02-29."""
@@ -49,7 +50,7 @@ VALUES += [Point(7203, 1e308, -1e308), Point(4979, 180, 90, 1e308), Point(4979, 
 
 def call(name: str, *arguments: Datum) -> Datum:
     function = FUNCTIONS[name.lower()]
-    meter = SimpleNamespace(patterns={}, charge=lambda work: None)
+    meter = SimpleNamespace(patterns={}, matcher=INLINE, charge=lambda work: None)
     first = [meter] if function.is_metered else [CONTEXT] if function.needs_context else []
     return function.call(*first, *arguments)
 
@@ -190,8 +191,8 @@ def test_no_value_grows_without_bound(grow: Callable[[Datum], Datum]) -> None:
 
 def test_a_plain_regular_expression_does_not_backtrack() -> None:
     work: list[int] = []
-    assert not matching.matches("a" * 10_000, "(a+)+b", work.append)
-    assert matching.matches("ÄRGER", "(?iu)är.*", work.append)
+    assert not matching.matches("a" * 10_000, "(a+)+b", work.append, INLINE)
+    assert matching.matches("ÄRGER", "(?iu)är.*", work.append, INLINE)
     assert work[0] > work[1]
     with pytest.raises(TooLarge):
-        matching.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)
+        matching.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append, INLINE)

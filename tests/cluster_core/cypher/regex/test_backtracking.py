@@ -5,11 +5,13 @@ from itertools import count
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.cypher.regex import backtracking, matching
+from cluster_core.cypher.regex import backtracking, matcher, matching, worker
 from cluster_core.cypher.regex.backtracking import Backtracker
+from cluster_core.cypher.regex.matcher import Job
 from cluster_core.cypher.regex.search import searcher_of
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.errors import TooLarge
+from tests.cluster_core.cypher.regex.inline import INLINE
 from tests.cluster_core.cypher.regex.test_regex import CASES as LINEAR_CASES
 from tests.cluster_core.cypher.town import value_of
 from tests.cluster_core.single_node import single_node
@@ -52,17 +54,21 @@ def test_a_pattern_matches_what_it_matches_in_java(is_stepwise, monkeypatch):
         monkeypatch.setattr(backtracking, "_SCAN_MAX", 0)
     for pattern, accepted, others in CASES + LINEAR_CASES:
         compiled = Backtracker(pattern)
-        assert [text for text in accepted + others if compiled.matches(text, free)] == accepted
+        assert [
+            text for text in accepted + others if compiled.matches(text, free, INLINE)
+        ] == accepted
 
 
 @pytest.mark.parametrize(("pattern", "text", "expected"), SEARCHES)
 def test_a_search_finds_what_it_finds_in_java(pattern, text, expected):
-    assert list(searcher_of(pattern).find_all(text, free)) == expected
+    assert list(searcher_of(pattern).find_all(text, free, INLINE)) == expected
 
 
 def test_only_a_pattern_that_needs_it_backtracks():
     assert not any(isinstance(searcher_of(case[0]), Backtracker) for case in LINEAR_CASES)
-    assert all(matching.matches(accepted[0], pattern, free) for pattern, accepted, _ in CASES)
+    assert all(
+        matching.matches(accepted[0], pattern, free, INLINE) for pattern, accepted, _ in CASES
+    )
 
 
 @pytest.mark.parametrize(
@@ -75,30 +81,18 @@ def test_only_a_pattern_that_needs_it_backtracks():
 )
 def test_a_match_that_explodes_is_stopped(pattern, length, said):
     with pytest.raises(TooLarge, match=said):
-        matching.matches("a" * length, pattern, free)
+        matching.matches("a" * length, pattern, free, INLINE)
 
 
 def test_a_long_text_gets_more_time_up_to_a_bound():
-    times_s = [backtracking._time_s_for("a" * length) for length in (0, 20_000, 500_000)]
+    times_s = [Job(None, "a" * length, False, False).limit_s for length in (0, 20_000, 500_000)]
     assert times_s == pytest.approx([0.025, 0.065, 0.1])
 
 
 def test_the_searches_in_one_text_share_the_time_limit(monkeypatch):
-    monkeypatch.setattr(backtracking, "thread_time", count(0, 0.01).__next__)
+    monkeypatch.setattr(worker, "thread_time", count(0, 0.01).__next__)
     with pytest.raises(TooLarge, match="backtracks for more than"):
-        list(searcher_of("(?=a)").find_all("a" * 9, free))
-
-
-def test_a_match_is_tried_again_if_other_threads_have_used_its_time(monkeypatch):
-    monkeypatch.setattr(backtracking, "thread_time", count(0, 0.001).__next__)
-    outcomes = [None, TimeoutError()]
-
-    def find(**limits):
-        if error := outcomes.pop():
-            raise error
-        return "found"
-
-    assert backtracking._timed(find, backtracking.TIME_S_MAX, free)[0] == "found"
+        list(searcher_of("(?=a)").find_all("a" * 9, free, INLINE))
 
 
 async def test_statements_use_such_patterns_and_give_way_after_each_slow_match(monkeypatch):
@@ -115,7 +109,7 @@ async def test_statements_use_such_patterns_and_give_way_after_each_slow_match(m
             await pause(run)
 
         monkeypatch.setattr(ExecutionContext, "pause", counted)
-        monkeypatch.setattr(backtracking, "thread_time", count(0, 0.02).__next__)
+        monkeypatch.setattr(matcher, "thread_time", count(0, 0.02).__next__)
         for statement in (
             "UNWIND range(1, 300) AS i WITH i WHERE 'n' + i =~ 'n(?!1).+' RETURN count(*)",
             "RETURN size([i IN range(1, 300) WHERE 'n' + i =~ 'n(?!1).+'])",

@@ -4,10 +4,11 @@ import pytest
 
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.regex import matching as regex_match
+from tests.cluster_core.cypher.regex.inline import INLINE
 
 
 def matches(text, pattern):
-    return regex_match.matches(text, pattern, lambda work: None)
+    return regex_match.matches(text, pattern, lambda work: None, INLINE)
 
 
 # A pattern, strings that match it, and strings that do not.

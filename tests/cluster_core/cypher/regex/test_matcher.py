@@ -1,0 +1,152 @@
+"""Tests of the matches that leave the event loop for the worker process."""
+
+import asyncio
+import threading
+from contextlib import asynccontextmanager
+
+import pytest
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.regex import matcher, matching, worker
+from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
+from cluster_core.cypher.regex.search import searcher_of
+from cluster_core.errors import Overloaded, TooLarge
+from tests.cluster_core.cypher.regex.inline import INLINE
+from tests.cluster_core.cypher.regex.test_backtracking import CASES, EXPLOSIVE, SEARCHES, free
+from tests.cluster_core.cypher.town import value_of
+from tests.cluster_core.single_node import single_node
+
+CONFIG = ClusterConfig(partition_count=1)
+EXPLODING = {"s": "a" * 100, "p": EXPLOSIVE}
+
+
+@pytest.fixture
+def no_slice(monkeypatch):
+    """Every backtracking match is slow."""
+    monkeypatch.setattr(matcher, "_SLICE_S", 0)
+
+
+@asynccontextmanager
+async def held_worker(monkeypatch):
+    """Yield an event that is set when the worker has a job, which then waits for the block."""
+    loop, entered, released = asyncio.get_running_loop(), asyncio.Event(), threading.Event()
+    exchange = worker.Worker._exchange
+
+    def held(self, arguments):
+        loop.call_soon_threadsafe(entered.set)
+        released.wait()
+        return exchange(self, arguments)
+
+    monkeypatch.setattr(worker.Worker, "_exchange", held)
+    try:
+        yield entered
+    finally:
+        released.set()
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "RETURN $s =~ $p",
+        "RETURN [i IN range(1, 300) WHERE $s + i =~ $p]",
+        "RETURN apoc.text.replace($s, $p, '')",
+        "RETURN apoc.text.split($s, $p)",
+        "RETURN apoc.text.regexGroups($s, $p)",
+    ],
+)
+async def test_other_statements_run_while_a_match_explodes(statement, monkeypatch):
+    async with single_node(CONFIG) as node:
+        async with held_worker(monkeypatch) as entered:
+            exploding = asyncio.create_task(node.execute_cypher(statement, EXPLODING))
+            await entered.wait()
+            assert await value_of(node, "RETURN 'ab' =~ 'a.'") is True
+            assert not exploding.done()
+        with pytest.raises(TooLarge, match="backtracks for more than 25 ms"):
+            await exploding
+
+
+async def test_a_statement_that_waits_for_the_worker_can_be_cancelled(no_slice, monkeypatch):
+    async with single_node(CONFIG) as node:
+        async with held_worker(monkeypatch) as entered:
+            exploding = asyncio.create_task(node.execute_cypher("RETURN $s =~ $p", EXPLODING))
+            await entered.wait()
+            exploding.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await exploding
+        assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
+
+
+async def test_the_worker_finds_what_the_event_loop_finds(no_slice):
+    async def resumed(compute):
+        own = Matcher(1_000, has_threads=True)
+        with pytest.raises(SlowMatch) as slow:
+            compute(own)
+        own.memo = {slow.value.job.key: await own.finish(slow.value.job)}
+        return compute(own)
+
+    for pattern, accepted, others in CASES:
+        for text in accepted + others:
+            compiled = matching.Backtracker(pattern)
+            found = await resumed(lambda own, t=text, c=compiled: c.matches(t, free, own))
+            assert found == (text in accepted)
+    for pattern, text, expected in SEARCHES:
+        search = searcher_of(pattern).find_all
+        assert await resumed(lambda own, t=text, s=search: list(s(t, free, own))) == expected
+
+
+@pytest.mark.parametrize(
+    ("statement", "expected"),
+    [
+        ("RETURN ['a' =~ '(?=a).', 'b' =~ '(?=a).', 'b' =~ '(?=b).']", [True, False, True]),
+        ("RETURN randomUUID() =~ '(?!x).+'", True),
+        ("RETURN apoc.text.split('aBcD', '(?=[A-Z])', 2)", ["a", "BcD"]),
+        ("UNWIND range(1, 300) AS i WITH i WHERE 'n' + i =~ 'n(?!1).+' RETURN count(*)", 189),
+        ("MATCH ()-[r]->() RETURN 'a' =~ '(?=a).' AND endNode(r).name =~ '(?=b).'", True),
+        ("MATCH ()-[r]->() RETURN endNode(r).name =~ '(?=b).'", True),
+        (
+            "MATCH (a)-->(b) CALL apoc.refactor.mergeNodes([a, b],"
+            " {properties: {`(?=n).*`: 'combine'}}) YIELD node RETURN node.name",
+            ["a", "b"],
+        ),
+    ],
+)
+async def test_a_statement_resumes_after_each_slow_match(statement, expected, no_slice):
+    async with single_node(CONFIG) as node:
+        await node.execute_cypher("CREATE ({name: 'a'})-[:R]->({name: 'b'})")
+        assert await value_of(node, statement) == expected
+
+
+def test_the_matches_of_one_expression_share_their_time_on_the_loop():
+    own = Matcher(1_000, has_threads=True)
+    own.unpaused_s = 1.0
+    with pytest.raises(SlowMatch):
+        matching.matches("a", "(?=a).", free, own)
+
+
+def test_without_threads_the_charge_of_a_match_depends_on_no_clock():
+    work = []
+    with pytest.raises(TooLarge, match="backtracks for more than"):
+        matching.matches("a" * 100, EXPLOSIVE, work.append, INLINE)
+    assert work == [worker.MATCH_WORK]
+
+
+async def test_a_worker_that_dies_is_replaced(no_slice, monkeypatch):
+    statement = "RETURN 'a' =~ '(?=a).'"
+    async with single_node(CONFIG) as node:
+        assert await value_of(node, statement) is True
+        matcher._WORKER._process.kill()
+        assert await value_of(node, statement) is True
+
+        matcher._WORKER.stop()
+        monkeypatch.setattr(worker.sys, "executable", "/nonexistent")
+        with pytest.raises(Overloaded, match="has failed"):
+            await node.execute_cypher(statement)
+
+
+async def test_the_worker_ends_when_its_input_closes(no_slice):
+    async with single_node(CONFIG) as node:
+        await value_of(node, "RETURN 'a' =~ '(?=a).'")
+    process = matcher._WORKER._process
+    process.stdin.close()
+    assert process.wait() == 0
+    matcher._WORKER.stop()
