@@ -34,6 +34,10 @@ export const KEYWORDS: readonly string[] = `ALL AND AS ASC BY CALL CASE CONSTRAI
   OPTIONAL OR ORDER PROCEDURES PROFILE REMOVE REQUIRE RETURN SET SHOW SKIP STARTS TERMINATE THEN
   TRANSACTIONS TRUE UNION UNIQUE UNWIND VECTOR WHEN WHERE WITH XOR YIELD`.split(/\s+/);
 
+/** Keywords of Cypher 25. They count only in capitals, because `next` or `score` is a variable. */
+const UPPERCASE_KEYWORDS: readonly string[] =
+  "ACYCLIC ELEMENTS FILTER GROUP LET NEXT REPEATABLE SCORE SEARCH".split(" ");
+
 const TOKEN = new RegExp(
   [
     /(?<comment>\/\/.*|\/\*[^]*?(?:\*\/|$))/u,
@@ -100,7 +104,9 @@ function kindOfName(tokens: readonly Token[], i: number, bracket: number): Kind 
     return textAt(bracket) === "[" && textAt(bracket - 1) === "-" ? "type" : "label";
   if (startsEntry(i) && (after === ":" || isLabel(tokens[bracket - 1]))) return "property";
   if (before === ".") return after === "(" ? "function" : "property";
-  if (after !== "." && KEYWORDS.includes(textAt(i).toUpperCase())) return "keyword";
+  const name = textAt(i);
+  if (after !== "." && (KEYWORDS.includes(name.toUpperCase()) || UPPERCASE_KEYWORDS.includes(name)))
+    return "keyword";
   return after === "(" ? "function" : "variable";
 }
 
