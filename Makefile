@@ -46,7 +46,7 @@ help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
 	@echo "make demo             start three servers, load a graph, kill the leader (under 3 minutes)"
 	@echo "make test-fast        unit tests of the core, without processes or simulation (under 1 minute)"
-	@echo "make test             the quick tests, which need no other program (under 5 minutes)"
+	@echo "make test             the quick tests, which need no other program"
 	@echo "make test-slow        the other tests of the CI gate: simulations, real clusters, a browser"
 	@echo "make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker"
 	@echo "make explore          the randomized tests, with fresh seeds"
