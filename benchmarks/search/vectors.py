@@ -16,6 +16,7 @@ from typing import Final
 import numpy as np
 from usearch.index import Index
 
+from benchmarks.cypher.database import Refused
 from benchmarks.search.bench import Bench, Measurement
 from cluster_core.columns.arrays import Array
 from cluster_core.search.vector_space import SEARCH_WIDTH
@@ -28,6 +29,7 @@ _CLUSTERS: Final = 200
 _QUERIES: Final = 200
 _TOP: Final = 10
 _BATCH: Final = 500
+_FILL_ATTEMPTS_MAX: Final = 5
 _TENANTS: Final = {"half": 2, "percent": 100, "few": 10_000}
 """The number of values of each filter property."""
 
@@ -72,8 +74,22 @@ def run(bench: Bench) -> Iterator[Measurement]:
         bench.wait_for_indexes()
         bench.say(f"Indexed {size:,} vectors in {time.monotonic() - began:.1f} s")
         library.add(np.array(new), vectors[new.start : size])
+        _fill_cache(bench, vectors[0])
         yield from _measure(bench, vectors[:size], library)
         yield from (_measure_filter(bench, vectors[:size], name) for name in _TENANTS)
+
+
+def _fill_cache(bench: Bench, query: Array) -> None:
+    """The first exact search copies all vectors into the column cache, and may time out."""
+    began = time.monotonic()
+    for attempts_left in reversed(range(_FILL_ATTEMPTS_MAX)):
+        try:
+            bench.database.execute(_SCAN, {"vector": query.tolist()})
+            break
+        except Refused as error:
+            if not (attempts_left and str(error).startswith("504 ")):
+                raise
+    bench.say(f"Answered the first exact search in {time.monotonic() - began:.1f} s")
 
 
 def _measure(bench: Bench, vectors: Array, library: Index) -> Iterator[Measurement]:
