@@ -402,9 +402,10 @@ class _QueryProgram:
         stats = stats._replace(cached=store.cache_statistics())
         planned = self._planned.get(request.anchor)
         if planned is None or planned[0] != stats:
-            arguments = self._query, self._info, self.text, stats, split, request.anchor
-            planned = await self._replan(request.anchor, stats, partial(plan_fragment, *arguments))
-        plan = planned[1]
+            work = partial(plan_fragment, self._query, self._info, self.text)
+            work = partial(work, split=split, anchor=request.anchor)
+            planned = await self._replan(request.anchor, stats, partial(with_variants, work, stats))
+        plan = await self._variant(planned[1], run.parameters)
         if (view := await store.columns(request.cost, plan.properties, run.spend)) is None:
             raise NoRoom("the column cache is not ready")
         view.limit_batches(run.batch_rows)

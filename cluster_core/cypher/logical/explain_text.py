@@ -34,10 +34,13 @@ class ExplainFormatter:
         ]
 
     def of(self, expression: Expression) -> str:
-        """Return the source text, or a reconstruction if the expression came from a pattern."""
+        """Return the source text, or a reconstruction of what a pattern or a rewrite has made."""
         if expression.end and not isinstance(expression, tree.Slot):
             typed = self._text[expression.start : expression.end][:_CHARACTERS_MAX]
             return " ".join(typed.split())
+        return self._reconstructed(expression)
+
+    def _reconstructed(self, expression: Expression) -> str:
         match expression:
             case tree.Slot(index):
                 return self.name(index)
@@ -51,6 +54,8 @@ class ExplainFormatter:
                 return f"{self.of(left)} {operator} {self.of(right)}"
             case tree.Unary(operator, operand):
                 return f"{operator} ({self.of(operand)})"
+            case tree.Connective(operator, operands):
+                return f"({self.all_of(operands, f' {operator} ')})"
             case Nested(kind):
                 return f"{kind} {{ … }}"
             case Prefilter(condition):
@@ -88,7 +93,7 @@ def _is_bare_disjunction(expression: Expression) -> bool:
     return (
         isinstance(expression, tree.Connective)
         and expression.operator != "AND"
-        and 0 < expression.start == expression.operands[0].start
+        and 0 < expression.start == expression.operands[0].start < expression.end
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cluster_core.cypher.binder.bound_tree import Graph
 from cluster_core.cypher.planner.cached_patterns import CachedGraphPlanner
+from cluster_core.cypher.planner.optional_filters import specialized
 from cluster_core.cypher.planner.patterns import GraphPlanner, Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.selectors import plan_selection
@@ -18,7 +19,14 @@ def plan_graph(
     if graph.selector is not None:
         plan_selection(graph, graph.selector, builder, plan_graph)
         return Supply()
+    graph = specialized(graph, builder.statement.estimates)
     if graph.semi_joins and (supply := plan_from_subquery(graph, builder, demand, plan_graph)):
         return supply
+    return _plan_in_order(graph, builder, demand, merging=merging)
+
+
+def _plan_in_order(
+    graph: Graph, builder: PlanBuilder, demand: Demand, *, merging: bool = False
+) -> Supply:
     planner = CachedGraphPlanner if builder.statement.is_cached else GraphPlanner
     return planner(graph, builder, demand, plan_graph).plan(merging)

@@ -8,18 +8,20 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from cluster_core.cypher.binder.bound_tree import Graph, Match, Nested, SemiJoin
+from cluster_core.cypher.logical.parameter_tests import is_parameter_test
 from cluster_core.cypher.parser.expressions import HasLabels, Slot
 from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
 from cluster_core.cypher.planner.conditions import Pattern
 from cluster_core.cypher.planner.optimizer import Move, best_order
+from cluster_core.cypher.planner.optional_filters import specialized
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.rows import Project
 from cluster_core.cypher.runtime.operators.semi_joins import HashSemiJoin, SemiJoinSeek
 from cluster_core.cypher.runtime.pipeline import Pipeline
 
-__all__ = ["hashed_if_cheaper", "plan_from_subquery"]
+__all__ = ["hashed_if_cheaper", "plan_from_subquery", "plan_inner"]
 
 T = TypeVar("T")
 _Planner: TypeAlias = Callable[[Graph, PlanBuilder, Demand], T]
@@ -55,14 +57,14 @@ def plan_from_subquery(
     builder.rows = 0.0
     for pattern, branch in zip(join.patterns, branches, strict=True):
         branch.tag = tag
-        _plan_inner(_binding(pattern, node, graph), branch, _nodes_in(node), plan_graph)
+        plan_inner(_binding(pattern, node, graph), branch, _nodes_in(node), plan_graph)
         builder.rows += branch.rows if pattern.nodes else 0
     labels = tuple(Pattern(graph).facts[node].labels)
     pipelines: list[Pipeline] = [branch.operators for branch in branches]
     is_rechecked = join.proves is None
     stage = partial(SemiJoinSeek, node, labels, pipelines, tag, statement.order_tag(), is_rechecked)
     builder.add("SemiJoinSeek", statement.formatter.name(node), stage, binds=[node])
-    return _plan_inner(_rest(graph, join), builder, demand, plan_graph)
+    return plan_inner(_rest(graph, join), builder, demand, plan_graph)
 
 
 def hashed_if_cheaper(
@@ -79,7 +81,7 @@ def hashed_if_cheaper(
         return correlated
     inner = builder.branch()
     inner.rows = inner.inputs = 1.0
-    _plan_inner(pattern, inner, _nodes_in(node), plan_graph)
+    plan_inner(pattern, inner, _nodes_in(node), plan_graph)
     inner.add("HashSemiJoin", statement.formatter.name(node), partial(Project, []))
     probes_min = int(rows * build.cost / probe.cost)
     return HashSemiJoin(node, inner.operators, correlated, probes_min, statement.slot())
@@ -94,7 +96,8 @@ def _cheapest(
     graph: Graph, rows: float, statement: Statement, wanted: int | None = None
 ) -> _Choice:
     """Price a pattern with its semi-joins, of which ``wanted`` matches are read for each row."""
-    moves = best_order(Pattern(graph), statement.estimates, rows, seeks=False)
+    estimates = statement.estimates
+    moves = best_order(Pattern(specialized(graph, estimates)), estimates, rows, seeks=False)
     cost, choices = sum(move.cost for move in moves), []
     for join in graph.semi_joins:
         node, *others = join.reads & graph.declares or (None,)
@@ -102,7 +105,9 @@ def _cheapest(
         if others or node is None or binding is None or node not in graph.nodes:
             continue
         patterns = [pattern for pattern in join.patterns if pattern.nodes]
-        if len(patterns) < len(join.patterns) and not _scans_label(binding):
+        tests = [pattern.conditions[0] for pattern in join.patterns if not pattern.nodes]
+        outcomes = {estimates.holds(test) if is_parameter_test(test) else None for test in tests}
+        if True in outcomes or (None in outcomes and not _scans_label(binding)):
             continue  # some parameters would make it read more nodes than the written order
         probes = min(binding.rows / DEFAULT_SELECTIVITY, binding.found)
         if probes <= _GAIN_MIN * rows or not _may_price(statement):
@@ -160,7 +165,7 @@ def _nodes_in(slot: int) -> Demand:
     return Demand(frozenset([slot]), distinct=True)
 
 
-def _plan_inner(graph: Graph, builder: PlanBuilder, demand: Demand, plan_graph: _Planner[T]) -> T:
+def plan_inner(graph: Graph, builder: PlanBuilder, demand: Demand, plan_graph: _Planner[T]) -> T:
     """Plan a pattern that does not start its statement, so it leads no fragment and no page."""
     statement = builder.statement
     saved = statement.anchor, statement.scan_starts, statement.segment_slots

@@ -3,36 +3,41 @@
 The first plan assumes averages, and lists them as *probes*. Each run measures these in a few
 microseconds, as factors that are rounded to a power of ``_STEP``, and takes the variant for them.
 A plan that was made for a leaf or a short list is therefore never used for a hub or a long one.
+
+A parameter test is a probe too, and its variants are correct only for their outcome of the test.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Generic, NamedTuple, TypeVar
 
+from cluster_core.cypher.logical.parameter_tests import decide
+from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.store import GraphStatistics
 from cluster_core.cypher.values import Datum
 
-__all__ = ["KeyDegree", "ListLength", "PlanVariants", "Probe"]
+__all__ = ["KeyDegree", "ListLength", "ParameterTest", "PlanVariants", "Probe"]
 
 P = TypeVar("P")
 
 _STEP: Final = 8
 _DEGREE_MIN: Final = 128
 """Smaller degrees cost too little to deserve a plan of their own."""
-_VARIANTS_MAX: Final = 8
-_PROBES_MAX: Final = 6
+_VARIANTS_MAX: Final = 16
+_PROBES_MAX: Final = 16
 
 
 class ListLength(NamedTuple):
     parameter: str
     expected: float
 
-    def measure(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int | None:
+    def power(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int:
         items = parameters.get(self.parameter)
-        return len(items) if type(items) is list else None
+        return _power(len(items), self.expected) if type(items) is list else 0
 
 
 class KeyDegree(NamedTuple):
@@ -46,14 +51,27 @@ class KeyDegree(NamedTuple):
     sources: tuple[bool, ...]
     expected: float
 
-    def measure(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int | None:
+    def power(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int:
         assert stats.cached is not None
         value = self.constant if self.parameter is None else parameters.get(self.parameter)
         degree = stats.cached.degree(self.labels, self.key, value, self.types, self.sources)
-        return degree if max(degree or 0, self.expected) >= _DEGREE_MIN else None
+        if degree is None or max(degree, self.expected) < _DEGREE_MIN:
+            return 0
+        return _power(degree, self.expected)
 
 
-Probe = ListLength | KeyDegree
+@dataclass(frozen=True, slots=True)
+class ParameterTest:
+    """Its factor is above 1 if the test is true, below 1 if it is not, and 1 if that is unknown."""
+
+    key: str
+    test: Expression = field(compare=False)
+
+    def power(self, parameters: Mapping[str, Datum], stats: GraphStatistics) -> int:
+        return {True: 1, False: -1, None: 0}[decide(self.test, parameters)]
+
+
+Probe = ListLength | KeyDegree | ParameterTest
 
 
 class PlanVariants(Generic[P]):
@@ -72,7 +90,7 @@ class PlanVariants(Generic[P]):
     ) -> P | None:
         """Return None for average values. ``run`` does the planning, perhaps in a thread."""
         stats, probes = self._stats, self._probes
-        powers = tuple(_power(probe.measure(parameters, stats), probe.expected) for probe in probes)
+        powers = tuple(probe.power(parameters, stats) for probe in probes)
         if any(powers) and powers not in self._variants:
             factors = {probe: _STEP**power for probe, power in zip(probes, powers, strict=True)}
             plan = await run(partial(self._plan, stats._replace(factors=factors)))
@@ -82,5 +100,5 @@ class PlanVariants(Generic[P]):
         return self._variants.get(powers)
 
 
-def _power(measured: int | None, expected: float) -> int:
-    return 0 if measured is None else round(math.log(max(measured, 1) / expected, _STEP))
+def _power(measured: int, expected: float) -> int:
+    return round(math.log(max(measured, 1) / expected, _STEP))
