@@ -5,6 +5,7 @@ from __future__ import annotations
 from cluster_core.cypher.binder.bound_tree import Graph
 from cluster_core.cypher.planner.cached_patterns import CachedGraphPlanner
 from cluster_core.cypher.planner.optional_filters import specialized
+from cluster_core.cypher.planner.or_expansion import plan_alternatives
 from cluster_core.cypher.planner.patterns import GraphPlanner, Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.selectors import plan_selection
@@ -22,6 +23,8 @@ def plan_graph(
     graph = specialized(graph, builder.statement.estimates)
     if graph.semi_joins and (supply := plan_from_subquery(graph, builder, demand, plan_graph)):
         return supply
+    if not merging and plan_alternatives(graph, builder, demand, _plan_in_order):
+        return Supply()
     return _plan_in_order(graph, builder, demand, merging=merging)
 
 

@@ -65,6 +65,7 @@ class Statement:
     """The further cost if a ``LIMIT`` is never reached."""
     hops: int = 0
     priced_subqueries: int = 0
+    priced_alternatives: int = 0
     has_order: bool = False
     """An operator planned so far produces its rows in an order that the client may rely on."""
     scan_starts: list[int] = field(default_factory=list)
