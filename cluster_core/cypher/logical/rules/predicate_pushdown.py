@@ -9,6 +9,7 @@ stays there, and a :class:`Prefilter` of it moves instead.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Graph
@@ -39,6 +40,8 @@ from cluster_core.cypher.parser.expressions import (
     Connective,
     Expression,
     HasLabels,
+    MapOf,
+    MapProjection,
     Property,
     Slot,
     Unary,
@@ -180,12 +183,46 @@ def _on_input(condition: Expression, operator: Operator, info: StatementInfo) ->
         not operator.values or nested_in([condition]) or _splits_groups(condition, info)
     ):
         return None
+    if bound:
+        condition = _with_fields(condition, dict(operator.values), info)
+        bound &= slots_of(condition)
     values = {
         slot: value for slot, value in operator.values if slot in bound and is_trivial(value, info)
     }
     if bound - values.keys():
         return None
     return substituted(condition, values) if bound else condition
+
+
+def _with_fields(
+    expression: Expression, values: dict[int, Expression], info: StatementInfo
+) -> Expression:
+    """Replace each field of a projected map by its value, if that is a mere lookup."""
+    subject = expression
+    while isinstance(subject, Property):
+        subject = subject.subject
+    if isinstance(subject, Slot) and subject is not expression and subject.index in values:
+        value = _field(expression, values[subject.index])
+        is_lookup = isinstance(value, Property) and is_trivial(value, info)
+        return replace(value, end=0) if value is not None and is_lookup else expression
+    return expression.rebuilt(lambda part: _with_fields(part, values, info))
+
+
+def _field(lookup: Expression, root: Expression) -> Expression | None:
+    """Return the value of a chain of properties that starts at ``root``, if the text shows it."""
+    if not isinstance(lookup, Property):
+        return root
+    match _field(lookup.subject, root):
+        case MapOf(keys, entries):
+            return dict(zip(keys, entries, strict=True)).get(lookup.key)
+        case MapProjection(subject, everything, keys, entries):
+            default = replace(lookup, subject=subject) if everything else None
+            value = dict(zip(keys, entries, strict=True)).get(lookup.key, default)
+            is_null_with_map = isinstance(value, Property) and value.subject == subject
+            return value if is_null_with_map else None
+        case Call("properties", [subject]) | (Slot() as subject):
+            return replace(lookup, subject=subject)
+    return None
 
 
 def _splits_groups(expression: Expression, info: StatementInfo) -> bool:
@@ -213,6 +250,8 @@ def _add_to_graph(condition: Expression, graph: Graph, info: StatementInfo) -> b
             return True
         case HasLabels(_, labels):
             info.labels.update(labels.names("all") or ())
+        case Connective("OR"):
+            info.has_choices = True
     graph.conditions.append(condition)
     info.has_choices |= slots != own
     return True
