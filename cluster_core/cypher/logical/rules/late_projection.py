@@ -1,15 +1,17 @@
 """Late projection: computes a value after the filters and limits that do not read it.
 
-The value is then computed for a subset of the same rows, so it raises no new error.
+The value is then computed for a subset of the same rows, so it raises no new error. A ``CALL``
+that yields one row for each input row counts as a projection of its columns.
 """
 
 from __future__ import annotations
 
 from cluster_core.cypher.binder.expressions import slots_of
-from cluster_core.cypher.logical.analysis import DISTANCE_MAX, is_barrier, slots_read
+from cluster_core.cypher.logical.analysis import DISTANCE_MAX, is_barrier, slots_bound, slots_read
 from cluster_core.cypher.logical.context import Context
 from cluster_core.cypher.logical.fallibility import is_trivial
 from cluster_core.cypher.logical.operators import Filter, Operator, Projection
+from cluster_core.cypher.logical.subquery_values import has_one_row
 from cluster_core.cypher.parser.expressions import Call
 
 __all__ = ["project_late"]
@@ -18,6 +20,8 @@ __all__ = ["project_late"]
 def project_late(operators: list[Operator], context: Context) -> list[Operator]:
     for index in reversed(range(len(operators))):  # a value's readers move before it does
         projection = operators[index]
+        if has_one_row(projection) and not is_barrier(projection):
+            _call_late(operators, index)
         if not isinstance(projection, Projection) or projection.distinct:
             continue
         run = operators[index : index + DISTANCE_MAX]
@@ -44,13 +48,21 @@ def project_late(operators: list[Operator], context: Context) -> list[Operator]:
     return operators
 
 
+def _call_late(operators: list[Operator], index: int) -> None:
+    columns = slots_bound(operators[index])
+    offsets = _offsets(columns, operators[index : index + DISTANCE_MAX])
+    if columns and columns == offsets.keys():
+        operators.insert(index + min(offsets.values()), operators.pop(index))
+
+
 def _offsets(slots: set[int], run: list[Operator]) -> dict[int, int]:
     """For slots of ``run[0]``, find the last operator that drops rows before they are read."""
     offsets = dict.fromkeys(slots if _drops_rows(run[0]) else (), 0)
     for offset, operator in enumerate(run[1:], 1):
-        is_crossed = (
-            not operator.is_grouping if isinstance(operator, Projection) else _drops_rows(operator)
-        )
+        if isinstance(operator, Projection):
+            is_crossed = not operator.is_grouping
+        else:
+            is_crossed = isinstance(operator, Filter) or has_one_row(operator)
         if not (slots and is_crossed) or is_barrier(operator):
             break
         slots = slots - slots_read(operator)

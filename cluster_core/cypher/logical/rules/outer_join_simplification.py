@@ -1,14 +1,26 @@
 """Outer join simplification: an ``OPTIONAL MATCH`` whose nulls are rejected becomes a ``MATCH``.
 
+So does one whose nulls are only skipped by aggregates, if groups without other rows are rejected.
 It stays optional for ordered input, since only an outer join restores the order of its input.
 """
 
 from __future__ import annotations
 
+from itertools import zip_longest
+
 from cluster_core.cypher.functions import FUNCTIONS
-from cluster_core.cypher.logical.analysis import DISTANCE_MAX, gives_order, is_barrier, pins_rows
+from cluster_core.cypher.logical.analysis import (
+    DISTANCE_MAX,
+    expressions_of,
+    gives_order,
+    is_barrier,
+    nested_in,
+    pins_rows,
+)
 from cluster_core.cypher.logical.context import Context
-from cluster_core.cypher.logical.operators import Filter, Match, Operator
+from cluster_core.cypher.logical.operators import Filter, Match, Operator, Projection
+from cluster_core.cypher.logical.rules.existence_tests import count_comparison
+from cluster_core.cypher.logical.subquery_values import AGGREGATE_KINDS, SubqueryValues
 from cluster_core.cypher.parser.expressions import (
     Binary,
     Call,
@@ -36,15 +48,34 @@ def simplify_outer_joins(operators: list[Operator], context: Context) -> list[Op
 
 
 def _are_rejected(nulls: set[int], later: list[Operator]) -> bool:
-    for operator in later:
+    for operator, following in zip_longest(later, later[1:]):
         if pins_rows(operator):
             break
+        if isinstance(operator, Projection) and _needs_values(operator, following, nulls):
+            return True
         conditions = operator.conditions if isinstance(operator, Filter) else []
         if isinstance(operator, Match) and not operator.optional:
             conditions = [*map(Slot, operator.graph.nodes), *operator.graph.conditions]
         if any(_rejects(condition, nulls) for condition in conditions):
             return True
     return False
+
+
+def _needs_values(projection: Projection, following: Operator | None, nulls: set[int]) -> bool:
+    """Return True if the nulls add nothing to a group, and a group of only nulls is dropped."""
+    calls = [call for _, call in projection.aggregates]
+    if not (calls and isinstance(following, Filter)) or is_barrier(following):
+        return False
+    if not all(call.name in AGGREGATE_KINDS and call.arguments for call in calls):
+        return False
+    (values := SubqueryValues()).aggregate(projection, [], [])
+    plain = (condition for condition in following.conditions if not nested_in([condition]))
+    comparisons = filter(None, (count_comparison(values.restated(test)) for test in plain))
+    return (
+        all(_is_null(call.arguments[0], nulls) for call in calls)
+        and not nested_in(expressions_of(projection))
+        and any(not holds(0) for _, _, holds in comparisons)
+    )
 
 
 def _rejects(condition: Expression, nulls: set[int]) -> bool:

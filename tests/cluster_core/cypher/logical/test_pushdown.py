@@ -91,9 +91,30 @@ async def test_a_long_condition_is_not_copied_into_many_branches(node):
     assert [step.name for step in steps].count("Filter") == 1
 
 
+async def test_nested_disjunctions_are_not_all_expanded(node):
+    statement = ""
+    for level in range(4):
+        keys = " OR ".join(f"{'ab'[key % 2]}{level}.id = {key}" for key in range(8))
+        inner = f" AND COUNT {{ {statement} }} > a{level}.id" if statement else ""
+        statement = f"MATCH (a{level}:N)-[:T*1..3]->(b{level}:N) WHERE ({keys}){inner}"
+    names = [step.name for step in await plan_of(node, f"EXPLAIN {statement} RETURN count(*)")]
+    assert names.count("UnionSeek") <= 4
+    assert len(names) < 600
+
+
 async def test_values_are_computed_only_for_the_rows_within_a_limit(node):
     statement = "MATCH (a:N) RETURN [(a)-->(b) | b.id] ORDER BY -a.id LIMIT 2"
     assert await rows_of(node, statement) == [[[0]], [[RING - 1]]]
+    assert await most_rows(node, statement, "Expand") == 2
+
+
+async def test_an_aggregating_subquery_runs_only_for_the_rows_within_a_limit(node):
+    statement = (
+        "MATCH (a:N) CALL (a) { MATCH (a)-->(b) RETURN collect(b.id) AS ids }"
+        " CALL (a) { MATCH (a)<--(b) RETURN max(b.id) AS last }"
+        " RETURN ids, last ORDER BY -a.id LIMIT 2"
+    )
+    assert await rows_of(node, statement) == [[[0], RING - 2], [[RING - 1], RING - 3]]
     assert await most_rows(node, statement, "Expand") == 2
 
 
