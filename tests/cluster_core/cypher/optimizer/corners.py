@@ -63,6 +63,19 @@ UNWIND [1, 2, 3] AS k CALL (k) { «MATCH (a:User) WHERE a.id + 0 = 49 + k
 UNWIND [3, 1, 2, 1] AS k MATCH (a:User) WHERE «a.id + 1 = k¦a.id = k OR a.name = 'N7'
 …¦EXISTS { (a)-->(:Team {id: k + 1}) }» «¦OPTIONAL MATCH (a)-->(b) MATCH (b)--() »
 …RETURN collect(«¦DISTINCT »k), count(DISTINCT a)
+UNWIND [3, 0, null, 'a', 3] AS k «¦OPTIONAL »MATCH p = (a:User)-[r:FOLLOWS«¦¦*1..2»]-«>¦»(b:User)
+… WHERE «a.id = k OR b.id = k¦k IN [a.id, b.id]¦a.id = k XOR b.id = k
+…¦any(n IN [a, b] WHERE n.id = k)¦(a.id = k AND b.rank > 2) OR b.name = 'N0'»
+… RETURN «collect(k)¦count(DISTINCT b)¦k, min(length(p))¦k, a.id, b.id¦k, count(*)»
+MATCH (a:User) OPTIONAL MATCH (a)-->(b:«User {id: 0}¦Team») WITH «a.rank¦a.id¦1» AS key,
+… «count(b)¦sum(b.score)¦min(b.rank)¦size(collect(b))» AS n, «count(*)¦max(b.id)¦sum(a.id)» AS m
+… WHERE n «>¦<>¦=¦<» «0¦1» RETURN key, n, m
+MATCH (a:User) «¦OPTIONAL »CALL (a) { «¦OPTIONAL »MATCH (a)-->(b:User {id: 0})
+… RETURN «count(*)¦count(b) + 1¦max(b.rank)¦coalesce(max(b.rank), 1)» AS n«¦ LIMIT 0» }
+… WITH * «¦ORDER BY a.id LIMIT 9 »WHERE n «> 0¦= 1¦= 0¦IS NULL» RETURN a.id, n
+MATCH (a:User) OPTIONAL MATCH (a)-->(t:Team) WITH «¦DISTINCT »a.id AS id,
+… «t {.id, rank: 1}¦t {.*, id: a.id}¦{id: a.id, id: t.id, rank: a.rank}¦properties(t)» AS m
+… WHERE m.«id¦rank¦absent» «= 1¦= 2¦IS NULL» RETURN id, m.id
 """)
 
 

@@ -40,6 +40,7 @@ _PREDICATES = (
     "«{a} IS NOT NULL¦({a} IS NULL OR {b}.rank > 2)»",
     "{a}.name «STARTS WITH¦>» 'N1'",
 )
+SWITCHES = {"absent": None, "one": 1, "yes": True, "empty": [], "filter": {"id": 1}}
 _LITERAL = re.compile(r"(?<=[=<>:] )(\d+(\.\d+)?|'\w+')|(?<=IN )\[[\d, ]+\]|(?<=LIMIT )\d+")
 
 
@@ -54,16 +55,21 @@ def family(chance, size=4):
     steps = [chance.choice((*KEYED_STARTS, *[Chain.scan] * 6))(chain)]
     steps += [step(chain) for step in chance.choices(_STEPS, k=chance.randint(1, 3))]
     steps.append(chain.result())
-    forms = [Statement(" ".join(spellings[0] for spellings in steps))]
+    forms = [plain(" ".join(spellings[0] for spellings in steps))]
     for _ in range(size - 1):
         text = " ".join(map(chance.choice, steps))
-        forms.append(chance.choice((Statement, *DISGUISES))(text))
+        forms.append(chance.choice((plain, *DISGUISES))(text))
     distinct = {form.text: form._replace(ordered=chain.is_ordered) for form in forms}
     return Family(tuple(distinct.values()), chain.may_fail)
 
 
+def plain(text):
+    """Return a statement with the ``SWITCHES`` that it names."""
+    return Statement(text, {name: value for name, value in SWITCHES.items() if f"${name}" in text})
+
+
 def with_parameters(text):
-    parameters = {}
+    parameters = plain(text).parameters
 
     def extracted(literal):
         parameters[name := f"p{len(parameters)}"] = ast.literal_eval(literal[0])
@@ -73,12 +79,12 @@ def with_parameters(text):
 
 
 def after_a_write(text):
-    return Statement(f"CALL () {{ CREATE (:Log) }} {text}")
+    return plain(f"CALL () {{ CREATE (:Log) }} {text}")
 
 
 def in_a_subquery(text):
     columns = re.findall(r"AS (c\d+)", text)
-    return Statement(f"CALL () {{ {text} }} RETURN {', '.join(columns)}")
+    return plain(f"CALL () {{ {text} }} RETURN {', '.join(columns)}")
 
 
 DISGUISES = (with_parameters, after_a_write, in_a_subquery)
@@ -156,6 +162,12 @@ class Chain:
             f"MATCH {node} WITH DISTINCT {a} WHERE {key}",
             f"MATCH {node.replace(a, 'other')} WITH other AS {a} WHERE {key}",
             f"CALL () {{ MATCH {node} RETURN {a} }} WITH * WHERE {key}",
+            f"MATCH {node} WITH {a}, {a} {{.id}} AS map WHERE {key.replace(a, 'map')} WITH {a}",
+            f"MATCH {node} WITH {{node: {a}}} AS map, {a} WHERE {key.replace(a, 'map.node')}"
+            f" WITH {a}",
+            f"MATCH {node} WHERE $one IS NULL OR {key}",
+            f"MATCH {node} WITH * WHERE NOT $yes OR ($absent IS NULL AND {key})",
+            f"MATCH {node} WHERE CASE WHEN size($empty) > 0 THEN true ELSE {key} END",
         )
 
     def key_in_pattern(self):
@@ -181,6 +193,12 @@ class Chain:
             f"MATCH {node} WITH {a} WHERE EXISTS {{ MATCH {match} RETURN {b} }}",
             f"MATCH {node} WHERE COUNT {{ {match} }} > 0",
             f"MATCH {node} WHERE size([{match} | 1]) > 0",
+            f"MATCH {node} WHERE $one IS NULL OR EXISTS {{ {match} }}",
+            f"MATCH {node} WITH {a}, COUNT {{ {match} }} AS n WHERE n >= 1 WITH {a}",
+            f"MATCH {node} OPTIONAL MATCH {match} WITH {a}, count({b}) AS n WHERE 0 < n WITH {a}",
+            f"MATCH {node} CALL ({a}) {{ MATCH {match} RETURN {b} LIMIT 1 }} WITH {a}",
+            f"MATCH {node} CALL {{ WITH {a} MATCH {match} RETURN count({b}) > 0 AS found }}"
+            f" WITH * WHERE found = true WITH {a}",
         )
 
     def key_of_group(self):
@@ -211,6 +229,20 @@ class Chain:
         keys = self._key(a), self._pick(f"{a}.name = 'N{_KEY}'")
         union = " UNION ".join(f"MATCH {node} WHERE {key} RETURN {a}" for key in keys)
         return f"CALL () {{ {union} }}", f"MATCH {node} WHERE {' OR '.join(keys)}"
+
+    def either_end(self):
+        (a, source), (b, target) = self._new_node("User"), self._new_node("User")
+        pattern = self._pick(f"{source}-[r:FOLLOWS]-«>¦»{target}")
+        first, second = self._key(a), self._key(self._pick(f"«{b}¦{b}¦r»"))
+        union = " UNION ".join(
+            f"MATCH {pattern} WHERE {key} RETURN {a}, r, {b}" for key in (first, second)
+        )
+        return (
+            f"CALL () {{ {union} }} WITH {a}, {b}",
+            f"MATCH {pattern} WHERE {first} OR {second} WITH {a}, {b}",
+            f"MATCH {pattern} WHERE $filter.id IS NULL OR {first} OR {second} WITH {a}, {b}",
+            f"MATCH {_reversed(pattern)} WITH {a}, r, {b} WHERE {second} OR {first} WITH {a}, {b}",
+        )
 
     def either_label(self):
         a, _ = self._new_node("User")
@@ -245,6 +277,7 @@ class Chain:
             f"WITH * WHERE {second} WITH {self._scope()} WHERE {first}",
             f"WITH *, {first} AS kept WHERE kept AND {second} WITH {self._scope()}",
             f"WITH * SKIP 0 WHERE NOT (NOT ({first}) OR NOT ({second}))",
+            f"WITH * WHERE ($absent IS NULL OR false) AND ($empty <> [] OR {first}) AND {second}",
         )
 
     def expand(self):
@@ -395,6 +428,7 @@ KEYED_STARTS = (
     Chain.key_of_group,
     Chain.key_of_relationship,
     Chain.either_key,
+    Chain.either_end,
     Chain.either_label,
     Chain.distances,
 )

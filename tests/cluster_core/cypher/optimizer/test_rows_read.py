@@ -5,10 +5,9 @@ from random import Random
 
 import pytest
 
-from tests.cluster_core.cypher.optimizer.forms import DISGUISES, KEYED_STARTS, Chain
+from tests.cluster_core.cypher.optimizer.forms import DISGUISES, KEYED_STARTS, Chain, plain
 from tests.cluster_core.cypher.optimizer.forum import on_forum, try_out
 from tests.cluster_core.cypher.town import steps_of
-from tests.oracle.cases import Statement
 
 pytestmark = [pytest.mark.slow, pytest.mark.full]
 
@@ -18,7 +17,7 @@ COMMUNITIES = 4
 def keyed_families(chance):
     """Yield every spelling of each first step, as it is and in each disguise."""
     for start in KEYED_STARTS:
-        for disguise in (Statement, *DISGUISES):
+        for disguise in (plain, *DISGUISES):
             yield [disguise(f"{text} RETURN count(v0.rank) AS c0") for text in start(Chain(chance))]
 
 
