@@ -679,6 +679,7 @@ class Replica:
         if (self.raft.role is Role.LEADER) == (self.evaluation is None):
             self._update_evaluation()
         if ready.role_changed:
+            self._level_since.clear()
             self._role_waiters.tell(None)
 
     def _fail_readers(self, readers: list[asyncio.Future[int]]) -> None:

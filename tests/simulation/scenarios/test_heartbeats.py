@@ -29,6 +29,7 @@ from tests.simulation.schedules.steps import (
     AT_HOME_S,
     IDLE,
     at_home,
+    hand_over,
     leading,
     read,
     replica_of,
@@ -327,5 +328,22 @@ def test_the_lag_of_a_dead_server_grows_although_its_groups_quiesce() -> None:
             for group, vertex in vertices.items():
                 await update(leading(world, group)[0], vertex, n=number)
         assert replication_lag_ms(leader.cluster.node)[dead.name] > 25_000
+
+    play(1, scenario, config=IDLE)
+
+
+@pytest.mark.slow
+def test_the_lag_of_a_follower_does_not_count_from_an_earlier_term() -> None:
+    async def scenario(world: World) -> None:
+        group = next(iter(await at_home(world)))
+        home, _ = leading(world, group)
+        for node in (node for node in world.nodes if node is not home):
+            await hand_over(world, group, node)
+            await asyncio.sleep(AT_HOME_S)
+        assert leading(world, group)[0] is home
+        await home.crash()
+        await asyncio.sleep(8)
+        leader, replica = leading(world, group)
+        assert 1_000 < replication_lag_ms(leader.cluster.node, [replica])[home.name] <= 8_000
 
     play(1, scenario, config=IDLE)
