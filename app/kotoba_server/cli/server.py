@@ -58,6 +58,8 @@ def _serve(context: typer.Context, **given: Any) -> None:
     Another server joins with the address of any member:
       kotoba-cluster --node-id=node4 --address=127.0.0.1:8083 --peers=127.0.0.1:8080 &
 
+    For the drivers of Neo4j, give each server a port of its own: --bolt-address=127.0.0.1:7687
+
     Every option is also an environment variable: KOTOBA_NODE_ID is --node-id.
     """  # noqa: E501
     del given["version"]  # handled by its callback

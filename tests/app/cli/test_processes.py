@@ -103,6 +103,7 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
             subprocess.check_call([*CLIENT, url, *arguments], timeout=START_S)
         assert "Alice" in (tmp_path / "import/all.json").read_text()
         assert f"--cluster-secret-file={tmp_path / 'cluster-secret'}" in seen
+        assert "--bolt-address=127.0.0.1:" in seen
         process.send_signal(signal.SIGINT)
         try:
             assert process.wait(START_S) == 0

@@ -145,14 +145,19 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
 def _how_to_join(cluster: LocalCluster) -> str:
     """Return the command that adds a server, including the otherwise hidden cluster secret file."""
     *_, last = cluster.nodes.values()
-    host, _, port = last.address.rpartition(":")
+    bolt = f"--bolt-address={_next_port(last.bolt_address)} " if last.bolt_address else ""
     name = f"node{len(cluster.nodes) + 1}"
     return (
         "\nAnother server joins them with:\n\n"
-        f"  kotoba-cluster --node-id={name} --address={host}:{int(port) + 1} "
+        f"  kotoba-cluster --node-id={name} --address={_next_port(last.address)} "
         f"--peers={last.address} \\\n"
-        f"    --cluster-secret-file={shlex.quote(str(cluster.secret_file))}"
+        f"    {bolt}--cluster-secret-file={shlex.quote(str(cluster.secret_file))}"
     )
+
+
+def _next_port(address: str) -> str:
+    host, _, port = address.rpartition(":")
+    return f"{host}:{int(port) + 1}"
 
 
 def _what_stays(cluster: LocalCluster) -> str:
