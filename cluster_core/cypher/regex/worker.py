@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import logging
 import pickle
 import signal
 import subprocess
@@ -24,6 +25,8 @@ from time import thread_time
 from typing import Any, Final, TypeAlias
 
 __all__ = ["MATCH_WORK", "Outcome", "Worker", "find"]
+
+log = logging.getLogger("kotoba.cypher")
 
 MATCH_WORK: Final = 10
 """The microseconds of a match that is found at once. Each group takes one more."""
@@ -79,7 +82,8 @@ class Worker:
         for _ in range(2):  # the process may have been killed since the last call
             try:
                 return self._exchange(arguments)
-            except (OSError, EOFError, pickle.UnpicklingError):
+            except (OSError, EOFError, pickle.UnpicklingError) as error:
+                log.warning("the process for slow regular expressions has failed: %s", error)
                 self.stop()
         return None
 

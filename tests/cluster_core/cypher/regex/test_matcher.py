@@ -130,7 +130,7 @@ def test_without_threads_the_charge_of_a_match_depends_on_no_clock():
     assert work == [worker.MATCH_WORK]
 
 
-async def test_a_worker_that_dies_is_replaced(no_slice, monkeypatch):
+async def test_a_worker_that_dies_is_replaced(no_slice, monkeypatch, caplog):
     statement = "RETURN 'a' =~ '(?=a).'"
     async with single_node(CONFIG) as node:
         assert await value_of(node, statement) is True
@@ -141,6 +141,7 @@ async def test_a_worker_that_dies_is_replaced(no_slice, monkeypatch):
         monkeypatch.setattr(worker.sys, "executable", "/nonexistent")
         with pytest.raises(Overloaded, match="has failed"):
             await node.execute_cypher(statement)
+        assert "/nonexistent" in caplog.text
 
 
 async def test_the_worker_ends_when_its_input_closes(no_slice):
