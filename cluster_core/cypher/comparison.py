@@ -31,6 +31,7 @@ from cluster_core.graph.model.temporal import (
 from cluster_core.graph.model.values import Link
 
 __all__ = [
+    "BY_OPERATOR",
     "equal",
     "equivalence_key",
     "greater",
@@ -151,6 +152,14 @@ less: Final = _comparison(operator.lt)
 less_or_equal: Final = _comparison(operator.le)
 greater: Final = _comparison(operator.gt)
 greater_or_equal: Final = _comparison(operator.ge)
+BY_OPERATOR: Final[dict[str, Callable[[Datum, Datum], Datum]]] = {
+    "=": equal,
+    "<>": unequal,
+    "<": less,
+    "<=": less_or_equal,
+    ">": greater,
+    ">=": greater_or_equal,
+}
 
 
 # Equivalence

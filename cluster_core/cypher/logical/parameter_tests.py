@@ -25,12 +25,7 @@ from cluster_core.cypher.values import Datum
 __all__ = ["decide", "is_parameter_test"]
 
 _TOTAL: Final[dict[str, Callable[..., Datum]]] = {
-    "=": comparison.equal,
-    "<>": comparison.unequal,
-    "<": comparison.less,
-    "<=": comparison.less_or_equal,
-    ">": comparison.greater,
-    ">=": comparison.greater_or_equal,
+    **comparison.BY_OPERATOR,
     "IS NULL": lambda value: value is None,
     "IS NOT NULL": lambda value: value is not None,
     "coalesce": lambda *values: next((value for value in values if value is not None), None),

@@ -39,15 +39,7 @@ def _concatenate(left: Datum, right: Datum) -> Datum:
     raise type_error(f"|| joins two strings or two lists, not {kind_of(left)} and {kind_of(right)}")
 
 
-_COMPARISONS: Final[dict[str, Callable[[Datum, Datum], Datum]]] = {
-    "=": comparison.equal,
-    "<>": comparison.unequal,
-    "<": comparison.less,
-    "<=": comparison.less_or_equal,
-    ">": comparison.greater,
-    ">=": comparison.greater_or_equal,
-}
-_BINARY: Final = _COMPARISONS | {
+_BINARY: Final = comparison.BY_OPERATOR | {
     "+": operators.add,
     "-": operators.subtract,
     "*": operators.multiply,
@@ -173,7 +165,9 @@ def _binary(expression: expressions.Binary, part: Parts) -> Closure:
         return _matching(left, right, start)
     operate = _BINARY[expression.operator]
     count = (
-        ExecutionContext.examine if expression.operator in _COMPARISONS else ExecutionContext.handle
+        ExecutionContext.examine
+        if expression.operator in comparison.BY_OPERATOR
+        else ExecutionContext.handle
     )
 
     def operated(row: Row, run: ExecutionContext) -> Datum:
