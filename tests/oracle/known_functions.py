@@ -305,5 +305,5 @@ KNOWN: Final = (
     ),
     Known("Unusual arguments", "accepted", _is_lenient),
     Known("Unusual arguments", "notifications", _list_as_condition),
-    Known("Errors of functions", "error", _has_other_code),
+    Known("Error codes", "error", _has_other_code),
 )
