@@ -149,6 +149,8 @@ class ExecutionContext:
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
+        self.draws: dict[Hashable, Datum] = {}
+        """The random values of the row that is being evaluated, which :meth:`resumed` repeats."""
         value_work = _UNPAUSED_VALUES * limits.cypher_value_bytes_max // _BYTES_PER_WORK
         self._unpaused_max = max(UNPAUSED_MAX, value_work)
         self.matcher = Matcher(self._unpaused_max, has_threads=governor.has_threads)
@@ -217,7 +219,7 @@ class ExecutionContext:
 
         Each call repeats the one before, random values included, and gets one match further.
         """
-        memo: dict[Hashable, Any] = {}
+        memo: dict[Hashable, Any] = dict(self.draws)
         missing: Job | Element | None = job
         held = 0
         try:

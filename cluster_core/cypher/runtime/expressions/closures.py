@@ -343,11 +343,15 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
 
 
 def _drawn_once(draw: Closure) -> Closure:
-    """A row that is evaluated again after a slow match must ask for the same match."""
+    """A row that is evaluated again after a slow match keeps the values that it has drawn.
+
+    Drawing again would ask for another match, and favour the values that avoid a slow one.
+    """
 
     def drawn(row: Row, run: ExecutionContext) -> Datum:
         if (memo := run.matcher.memo) is None:
-            return draw(row, run)
+            value = run.draws[drawn] = draw(row, run)
+            return value
         if drawn not in memo:
             memo[drawn] = draw(row, run)
         return memo[drawn]

@@ -165,6 +165,8 @@ class Plain(Evaluator):
     async def value(self, run: ExecutionContext, row: Row) -> Datum:
         if run.work > PAUSE_AFTER or run.scheduler.is_used_up:
             await run.pause()
+        if run.draws:
+            run.draws.clear()
         try:
             value = self.closure(row, run)
         except NotLoaded:
@@ -177,13 +179,15 @@ class Plain(Evaluator):
         return value
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        closure, work, makes = self.closure, 1 + self.size // 4, self.makes
+        closure, work, makes, draws = self.closure, 1 + self.size // 4, self.makes, run.draws
         values: list[Datum] = []
         unloaded: dict[int, Element] = {}
         run.row_loops += len(rows) > 1
         if run.scheduler.is_used_up:
             await run.pause()
         for row in rows:
+            if draws:
+                draws.clear()
             try:
                 value = closure(row, run)
             except NotLoaded as missing:
@@ -208,6 +212,7 @@ class Plain(Evaluator):
         await run.spend(READ_WORK)
         still: dict[int, Element] = {}
         for index, element in unloaded.items():
+            run.draws.clear()
             try:
                 value = values[index] = self.closure(rows[index], run)
             except NotLoaded as missing:

@@ -3,10 +3,13 @@
 import asyncio
 import threading
 from contextlib import asynccontextmanager
+from random import Random
 
 import pytest
 
 from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements.execution import retry
+from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.regex import matcher, matching, worker
 from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
 from cluster_core.cypher.regex.search import searcher_of
@@ -114,6 +117,29 @@ async def test_a_statement_resumes_after_each_slow_match(statement, expected, no
     async with single_node(CONFIG) as node:
         await node.execute_cypher("CREATE ({name: 'a'})-[:R]->({name: 'b'})")
         assert await value_of(node, statement) == expected
+
+
+@pytest.mark.parametrize(
+    "source", ["UNWIND range(1, 40) AS i RETURN {}", "RETURN [i IN range(1, 40) | {}]"]
+)
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "CASE WHEN rand() < 0.5 THEN $s =~ '(?=a).*' END",
+        "[rand(), left($s, 1 + i % 2 * 9000) =~ '(?=a).*', rand()]",
+    ],
+)
+async def test_a_slow_match_does_not_change_the_random_values(source, expression, monkeypatch):
+    async def rows_for(text):
+        generator.seed(0)
+        return (await node.execute_cypher(source.format(expression), {"s": text})).rows
+
+    generator = Random()
+    monkeypatch.setattr(
+        retry, "FunctionContext", lambda now_ms, _, *rest: FunctionContext(now_ms, generator, *rest)
+    )
+    async with single_node(CONFIG) as node:
+        assert await rows_for("a" * 5_000) == await rows_for("a")
 
 
 def test_the_matches_of_one_expression_share_their_time_on_the_loop():
