@@ -82,7 +82,7 @@ class Worker:
         for _ in range(2):  # the process may have been killed since the last call
             try:
                 return self._exchange(arguments)
-            except (OSError, EOFError, pickle.UnpicklingError) as error:
+            except Exception as error:  # an unread response would answer the next call
                 log.warning("the process for slow regular expressions has failed: %s", error)
                 self.stop()
         return None

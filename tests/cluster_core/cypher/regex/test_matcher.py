@@ -177,3 +177,15 @@ async def test_the_worker_ends_when_its_input_closes(no_slice):
     process.stdin.close()
     assert process.wait() == 0
     matcher._WORKER.stop()
+
+
+async def test_a_response_that_was_not_read_answers_no_later_match(no_slice, monkeypatch):
+    def fail_once(responses):
+        monkeypatch.setattr(worker.pickle, "load", load)
+        raise MemoryError
+
+    load = worker.pickle.load
+    async with single_node(CONFIG) as node:
+        monkeypatch.setattr(worker.pickle, "load", fail_once)
+        assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
+        assert await value_of(node, "RETURN 'b' =~ '(?=a).'") is False
