@@ -21,6 +21,7 @@ from array import array
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import chain
+from pathlib import Path
 from time import thread_time
 from typing import Any, Final, TypeAlias
 
@@ -89,8 +90,8 @@ class Worker:
 
     def _exchange(self, arguments: tuple[object, ...]) -> Outcome:
         if self._process is None:
-            command, pipe = [sys.executable, "-P", __file__], subprocess.PIPE
-            self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe)
+            pipe = subprocess.PIPE
+            self._process = subprocess.Popen(_command(), stdin=pipe, stdout=pipe)
         requests, responses = self._process.stdin, self._process.stdout
         assert requests is not None
         assert responses is not None
@@ -100,7 +101,16 @@ class Worker:
         return outcome
 
 
-def _serve() -> None:
+def _command() -> list[str]:
+    """``-S`` skips the site's startup hooks, whose output would be read as a response. The library
+    comes from where this process found it, because a compiled pattern fits only one version."""
+    import regex
+
+    return [sys.executable, "-P", "-S", __file__, str(Path(regex.__file__).parents[1])]
+
+
+def _serve(library_folder: str) -> None:
+    sys.path.insert(0, library_folder)
     for number in (signal.SIGINT, signal.SIGTERM):  # a server that shuts down ends its statements
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
@@ -111,4 +121,4 @@ def _serve() -> None:
 
 
 if __name__ == "__main__":
-    _serve()
+    _serve(sys.argv[1])

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import venv
 from contextlib import asynccontextmanager
 from random import Random
 
@@ -189,3 +190,22 @@ async def test_a_response_that_was_not_read_answers_no_later_match(no_slice, mon
         monkeypatch.setattr(worker.pickle, "load", fail_once)
         assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
         assert await value_of(node, "RETURN 'b' =~ '(?=a).'") is False
+
+
+async def test_the_worker_runs_no_startup_hook_that_could_print(no_slice, monkeypatch, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text("print('Instrumentation is on')")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    matcher._WORKER.stop()
+    async with single_node(CONFIG) as node:
+        assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
+        assert await value_of(node, "RETURN 'b' =~ '(?=a).'") is False
+
+
+async def test_the_worker_finds_the_library_that_the_server_uses(no_slice, monkeypatch, tmp_path):
+    """A program that embeds the server may have added the library's folder to ``sys.path``."""
+    venv.create(tmp_path, symlinks=True)
+    monkeypatch.setattr(worker.sys, "executable", str(tmp_path / "bin/python"))
+    matcher._WORKER.stop()
+    async with single_node(CONFIG) as node:
+        assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
+    matcher._WORKER.stop()
