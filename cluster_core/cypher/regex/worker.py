@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import logging
+import os
 import pickle
 import signal
 import subprocess
@@ -63,9 +64,14 @@ class Worker:
     """Runs :func:`find` in the process, one call at a time. A thread waits for the pipes."""
 
     def __init__(self) -> None:
+        self._reset()
+        atexit.register(self.stop)
+        os.register_at_fork(after_in_child=self._reset)
+
+    def _reset(self) -> None:
+        """A fork of a program that embeds a server has lost the thread, and must share no pipe."""
         self._thread = ThreadPoolExecutor(1, "regex")
         self._process: subprocess.Popen[bytes] | None = None
-        atexit.register(self.stop)
 
     async def find(self, *arguments: object) -> Outcome | None:
         """Return None if the process fails. Cancellation drops a call that has not started."""

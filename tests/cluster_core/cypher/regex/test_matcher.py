@@ -1,6 +1,8 @@
 """Tests of the matches that leave the event loop for the worker process."""
 
 import asyncio
+import subprocess
+import sys
 import threading
 import venv
 from contextlib import asynccontextmanager
@@ -209,3 +211,28 @@ async def test_the_worker_finds_the_library_that_the_server_uses(no_slice, monke
     async with single_node(CONFIG) as node:
         assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
     matcher._WORKER.stop()
+
+
+FORKING = """
+import asyncio, multiprocessing
+from cluster_core import KotobaCluster
+
+async def match():
+    cluster = KotobaCluster("node1")
+    await cluster.start("node1:1")
+    await cluster.ready()
+    result = await cluster.execute_cypher("RETURN $s =~ '(?=a).*'", {"s": "a" * 5_000})
+    print(result.rows[0][0], flush=True)
+    await cluster.stop()
+
+asyncio.run(match())
+forked = multiprocessing.get_context("fork").Process(target=lambda: asyncio.run(match()))
+forked.start()
+forked.join()
+asyncio.run(match())
+"""
+
+
+@pytest.mark.slow
+def test_a_forked_program_starts_its_own_worker():
+    assert subprocess.check_output([sys.executable, "-c", FORKING]).split() == [b"True"] * 3
