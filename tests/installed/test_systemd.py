@@ -26,6 +26,8 @@ ENABLE: Final = "systemctl enable --now kotoba"
 RESTART: Final = "systemctl restart kotoba"
 READY: Final = f"curl --silent --fail --cacert certs/ca.crt https://{HOSTS[0]}:8080/readyz"
 WEIGHT: Final = """kotoba cypher 'MATCH (s:Stone) WHERE s.name =~ "gr.*" RETURN s.weight'"""
+LONG_MATCH: Final = """kotoba cypher 'RETURN apoc.text.repeat("a", 5000) =~ "(?=a).*" AS found'"""
+"""Only the worker process backtracks over so long a text."""
 
 
 @pytest.fixture(scope="module")
@@ -87,6 +89,7 @@ def test_the_service_is_unprivileged_and_writes_only_its_data(shell: Shell) -> N
     for folder in ("/opt/kotoba", "/etc/kotoba", "/var/lib"):
         assert "Read-only" in shell.run(f"nsenter --target {node} --mount touch {folder}/mine")
     assert shell.do("find /var/lib/kotoba -perm /077 -o ! -user kotoba") == ""
+    assert "true" in shell.do(LONG_MATCH).lower()
 
 
 def test_a_restart_is_graceful_and_returns_when_the_server_is_ready(shell: Shell) -> None:
