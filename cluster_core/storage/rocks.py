@@ -209,6 +209,8 @@ class RocksEngine:
             self.close()
             raise
 
+    # -- State and free space ----------------------------------------------------------------------
+
     @property
     def state(self) -> StorageState:
         return self._state if self._state != "ok" or self._reserve.reserve.has_room else "full"
@@ -222,6 +224,8 @@ class RocksEngine:
 
     def room_bytes(self) -> int:
         return self._reserve.room_bytes()
+
+    # -- Writes ------------------------------------------------------------------------------------
 
     def batch(self) -> RocksBatch:
         return RocksBatch(self._handles, self._compaction)
@@ -267,6 +271,8 @@ class RocksEngine:
         self._writable()
         files = self._families[DATA].property_int_value("rocksdb.num-files-at-level0")
         return (files or 0) >= _CROWDED_FILES
+
+    # -- Reads -------------------------------------------------------------------------------------
 
     def get(self, family: int, key: bytes) -> bytes | None:
         try:
@@ -374,6 +380,8 @@ class RocksEngine:
         # ``items`` treats a corrupt block as the end of the range; a scan reports it.
         return found if found[0] else leading(self.scan(family, begin, end), size)
 
+    # -- Files, flushes and compaction -------------------------------------------------------------
+
     def disk_bytes(self) -> int:
         return self._measure()[0]
 
@@ -455,6 +463,8 @@ class RocksEngine:
         self._watermark.close()
         self._lock.release()
 
+    # -- Iterators ---------------------------------------------------------------------------------
+
     def _scan(self, family: int, begin: bytes, end: bytes) -> _Scan:
         if family != DATA or not _in_one_prefix(begin, end):
             return self._scan_on([], family, begin, end, within_prefix=False)
@@ -500,6 +510,8 @@ class RocksEngine:
     def _open_cursor(self) -> RdictIter:
         self._cursor = self._families[DATA].iter(self._within_prefix)
         return self._cursor
+
+    # -- Failures ----------------------------------------------------------------------------------
 
     def _writable(self) -> Rdict:
         if self._damage is not None:

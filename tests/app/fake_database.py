@@ -227,6 +227,8 @@ class FakeDatabase:
         if self.failure is not None:
             raise self.failure
 
+    # -- JSON operations and queries ---------------------------------------------------------------
+
     def read_promptly(self, digest: Digest, timeout_ms: int, tell: ReadCallback) -> bool:
         return False
 
@@ -271,6 +273,14 @@ class FakeDatabase:
             return OperationResult(digest_of("new"), digest_of("version"), 17, TIMESTAMP, True)
         return OperationResult(operation.digest, digest_of("version"), 17, TIMESTAMP, False)
 
+    async def delete_nodes(self, label: str | None = None, **how: Any) -> Cleared:
+        self._note(("delete_nodes", label), **how)
+        return Cleared(nodes=1_000, edges=2_413, left=19_000, cursor="19000.next")
+
+    async def delete_edges(self, label: str | None = None, **how: Any) -> Cleared:
+        self._note(("delete_edges", label), **how)
+        return Cleared(nodes=0, edges=5, left=0, cursor=None)
+
     async def execute_query(self, query: Query | KeyedQuery, **how: Any) -> QueryResult:
         self._note(query, **how)
         rows = self.rows
@@ -291,6 +301,8 @@ class FakeDatabase:
         self._note(query, **how)
         query = query.query if isinstance(query, KeyedQuery) else query
         return explain(query, [], 64)
+
+    # -- Cypher, search and indexes ----------------------------------------------------------------
 
     async def prepare_cypher(
         self, statement: str, parameters: Mapping[str, Any] | None = None, **how: Any
@@ -374,6 +386,8 @@ class FakeDatabase:
         self._note("indexes", **how)
         return list(self.declared.values())
 
+    # -- Keys and users ----------------------------------------------------------------------------
+
     def identify(self, digest: bytes | None, *, may_be_old: bool = False) -> ApiKey | None:
         if self.cut_off and not may_be_old:
             raise Unavailable("cut off")
@@ -400,14 +414,6 @@ class FakeDatabase:
         self.api_keys[digest] = made
         return made
 
-    async def delete_nodes(self, label: str | None = None, **how: Any) -> Cleared:
-        self._note(("delete_nodes", label), **how)
-        return Cleared(nodes=1_000, edges=2_413, left=19_000, cursor="19000.next")
-
-    async def delete_edges(self, label: str | None = None, **how: Any) -> Cleared:
-        self._note(("delete_edges", label), **how)
-        return Cleared(nodes=0, edges=5, left=0, cursor=None)
-
     async def revoke_key(self, id: str) -> ApiKey:
         self._note(("revoke_key", id))
         for digest, key in self.api_keys.items():
@@ -418,6 +424,8 @@ class FakeDatabase:
     async def keys(self) -> list[ApiKey]:
         self._note("keys")
         return list(self.api_keys.values())
+
+    # -- Restores, backups and pins ----------------------------------------------------------------
 
     def _restore(self, asked: Any, **how: Any) -> RestoreStatus:
         self._note(asked, **how)
@@ -473,6 +481,8 @@ class FakeDatabase:
         self._note(("archive_page", partition), **how)
         return ArchivePage(b"a page", "c1", TIMESTAMP, TIMESTAMP, b"E1")
 
+    # -- Standby -----------------------------------------------------------------------------------
+
     def _follow(self, asked: Any, **how: Any) -> FollowStatus:
         self._note(asked, **how)
         return FollowStatus(
@@ -507,6 +517,8 @@ class FakeDatabase:
     async def answer_follower(self, question: bytes) -> bytes:
         self._note(("answer_follower", question))
         return b"an answer"
+
+    # -- Members -----------------------------------------------------------------------------------
 
     def addresses(self) -> list[str]:
         return [member.address for member in self.listed.values()]
@@ -595,6 +607,8 @@ class FakeDatabase:
             storage=StorageStatus(state="ok", disk_bytes=123, disk_free_bytes=456),
         )
 
+    # -- Databases ---------------------------------------------------------------------------------
+
     async def databases(self) -> list[DatabaseInfo]:
         return list(self.catalog.values())
 
@@ -615,6 +629,8 @@ class FakeDatabase:
 
     def seen_by(self, principal: Principal) -> Self:
         return self
+
+    # -- Health, partitions and events -------------------------------------------------------------
 
     async def check_health(self) -> HealthStatus:
         self._note("health")
