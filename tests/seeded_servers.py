@@ -8,13 +8,11 @@ tests that the same xdist worker has run before it.
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from itertools import count
 from random import Random
 from types import SimpleNamespace
-from weakref import WeakSet
 
 import pytest
 
@@ -23,7 +21,8 @@ from tests.seeds import SEED
 _TOPIC_FOLDER = re.compile(r"(?<=^tests/)documentation/|(?<=^tests/cluster_core/cypher/)\w+/")
 """Not part of a seed, so that a test keeps its ids when it is filed under another topic."""
 
-_generators: WeakSet[_SeededNonces] = WeakSet()
+_users: list[str] = []
+"""The tests and fixtures that have started, in order."""
 
 
 class _SeededNonces(Random):
@@ -31,23 +30,21 @@ class _SeededNonces(Random):
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        self._name, self._nonces, self._uses = name, Random(name), Counter()
-        _generators.add(self)
-
-    def reseed(self, user: str) -> None:
-        """Start a sequence for a test or fixture. None repeats, so ids stay unique."""
-        self._uses[user] += 1
-        self._nonces.seed(f"{self._name} {user} {self._uses[user]}")
+        self._name, self._nonces = name, Random(name)
+        self._created_at = self._seeded_at = len(_users)
 
     def randbytes(self, n: int) -> bytes:
+        """Each test or fixture starts a sequence. None repeats, so ids stay unique."""
+        if self._seeded_at != len(_users):
+            users, self._seeded_at = _users[self._created_at :], len(_users)
+            self._nonces.seed(f"{self._name} {users[-1]} {users.count(users[-1])}")
         return self._nonces.randbytes(n)
 
 
 @contextmanager
 def _seeded(user: str) -> Iterator[None]:
     user = _TOPIC_FOLDER.sub("", user)
-    for generator in list(_generators):
-        generator.reseed(user)
+    _users.append(user)
     numbers = count()
     module = SimpleNamespace(Random=lambda: _SeededNonces(f"{SEED} {user} {next(numbers)}"))
     with pytest.MonkeyPatch.context() as patch:
