@@ -7,11 +7,12 @@ import os
 import signal
 import ssl
 from collections.abc import Generator, Iterator
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 
 import httpx
 import pytest
+from fastapi import routing
 from hypothesis import HealthCheck, settings
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
@@ -117,6 +118,20 @@ def shared_trust_store() -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("httpx._transports.default.create_ssl_context", create)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def shared_route_signatures() -> Iterator[None]:
+    """Analyze each endpoint's signature once. FastAPI does so for each application."""
+    name = "_build_dependant_with_parameterless_dependencies"
+    shared = lru_cache(1_024)(getattr(routing, name))
+
+    def build(*, path: str, call: Any, dependencies: Any) -> Any:
+        return shared(path=path, call=call, dependencies=tuple(dependencies))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(routing, name, build)
         yield
 
 
