@@ -44,8 +44,8 @@ SECONDS ?= 60
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
-	@echo "make demo             start three servers, load a graph, kill the leader (under 3 minutes)"
-	@echo "make test-fast        unit tests of the core, without processes or simulation (under 1 minute)"
+	@echo "make demo             start three servers, load a graph, kill the leader"
+	@echo "make test-fast        unit tests of the core, without processes or simulation"
 	@echo "make test             the quick tests, which need no other program"
 	@echo "make test-slow        the other tests of the CI gate: simulations, real clusters, a browser"
 	@echo "make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker"
@@ -67,7 +67,7 @@ help:
 	@echo "make dashboard        rebuild the dashboard"
 	@echo "make docs             build the manual as a site with search, in site/"
 	@echo "make reference        regenerate the command-line and configuration references"
-	@echo "make screenshots      retake the screenshots in README.md and docs/ (5 minutes)"
+	@echo "make screenshots      retake the screenshots in README.md and docs/"
 	@echo "make clean            remove .venv and caches"
 
 $(READY): pyproject.toml constraints.txt cluster_core/common/release.py

@@ -295,7 +295,7 @@ class LimitConfig:
     here too."""
     validated_changes_max: int = _setting(10_000, Subject.TRANSACTIONS, le=100_000)
     """Maximum changes of one partition since the snapshot of a Cypher transaction that searches the
-    graph and writes. They are checked in one step, at up to 10 µs each."""
+    graph and writes. They are checked in one step."""
     segment_parts_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
     """Maximum changes that a partition prepares in one step of a large Cypher transaction."""
     segment_bytes_max: int = _setting(1 << 20, Subject.TRANSACTIONS, ge=1_024, le=4 << 20)

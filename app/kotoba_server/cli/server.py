@@ -212,7 +212,7 @@ def _certs(
 
 @server_app.command("demo")
 def _demo() -> None:
-    """See it work: a real graph, a killed leader (2-3 minutes)."""
+    """See it work: a real graph, a killed leader."""
     from kotoba_server.cli.demo.scenario import demo
 
     raise typer.Exit(demo())
