@@ -48,6 +48,7 @@ FULL_TESTS: Final = (
     "tests/simulation/scenarios/test_broken_links.py::test_a_connected_majority",
     "tests/simulation/scenarios/test_cluster_simulation.py::test_a_cluster_without_faults",
     "tests/simulation/scenarios/test_cluster_simulation.py::test_the_same_seed_gives",
+    "tests/simulation/scenarios/test_costs.py",
     "tests/simulation/scenarios/test_edge_batches.py::test_stored_edges_match",
     "tests/simulation/scenarios/test_failover.py::test_each_group_holds_one_election_despite",
     "tests/simulation/scenarios/test_failover.py::test_slow_servers_cause_no_election",
@@ -56,6 +57,7 @@ FULL_TESTS: Final = (
     "tests/simulation/scenarios/test_members.py::test_a_cluster_grows_from_one_server",
     "tests/simulation/scenarios/test_members.py::test_a_write_at_a_server_that_is_removed",
     "tests/documentation/test_documents_claims.py",
+    "tests/test_tiers.py::test_every_case",
     "tests/test_tiers.py::test_only_a_waived_prerequisite",
 )
 

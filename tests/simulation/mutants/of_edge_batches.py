@@ -165,6 +165,7 @@ MUTANTS = [
         scenario=WEAVING,
         checker="edge batches",
         within=10,
+        quick=False,
     ),
     Mutant(
         broken=spends_whole_deadline_on_a_bundle,

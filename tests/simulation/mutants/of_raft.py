@@ -262,5 +262,6 @@ MUTANTS = [
         checker="liveness",
         message="another leader",
         within=3,
+        quick=False,
     ),
 ]

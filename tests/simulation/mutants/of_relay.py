@@ -135,6 +135,7 @@ MUTANTS = [
         checker="availability",
         message="answers|waiting",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=strands_reads_in_flight,
@@ -144,6 +145,7 @@ MUTANTS = [
         checker="schedule",
         message="reads wait",
         within=10,
+        quick=False,
     ),
     Mutant(
         broken=strands_commits_in_flight,

@@ -283,6 +283,7 @@ MUTANTS = [
         scenario=Everywhere(create_again_where_one_end_forgot, SHORT_OF_MEMORY),
         checker="transaction atomicity",
         within=3,
+        quick=False,
     ),
     Mutant(
         broken=recreates_one_edge_half,

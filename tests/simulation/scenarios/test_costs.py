@@ -50,7 +50,7 @@ ON_SIX_SERVERS: Final = {
 
 @pytest.mark.parametrize(
     ("servers", "budgets"),
-    [(3, ON_THREE_SERVERS), pytest.param(6, ON_SIX_SERVERS, marks=pytest.mark.full)],
+    [(3, ON_THREE_SERVERS), (6, ON_SIX_SERVERS)],
     ids=["three servers", "six servers"],
 )
 def test_small_transactions_stay_within_their_budgets(servers, budgets) -> None:
