@@ -86,6 +86,13 @@ def test_the_cluster_name_need_not_be_repeated(tmp_path: Path) -> None:
         assert uris == [f"kotoba://prod/nodes/{name}"]
 
 
+def test_the_settings_of_clients_and_servers_are_ignored(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("KOTOBA_TLS_CA", str(tmp_path / "ca.crt"))
+    monkeypatch.setenv("KOTOBA_ADDRESS", "no address")
+    assert certs(tmp_path, *NODES) == 0
+    assert certs(tmp_path, "--renew", NODES[0]) == 0
+
+
 def contents(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir()}
 

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kotoba_server.command_errors import CommandFailed
-from kotoba_server.settings import NodeSettings, SettingError, load_settings
+from kotoba_server.settings.values import check_node_id
 from kotoba_server.tls import NodeName
 
 __all__ = ["CLUSTER", "Authority", "NodeSpec", "certs", "make_certificates"]
@@ -59,10 +59,13 @@ class NodeSpec:
                 f"--node: must be like node1=10.0.0.1,node1.example, not {text!r}", exit_code=2
             )
         try:
-            load_settings(NodeSettings, {"node_id": node_id})
+            check_node_id(node_id)
+        except ValueError as error:
+            raise CommandFailed(f"--node: {text!r}: the name {error}", exit_code=2) from None
+        try:
             for host in hosts:
                 _alternative_name(host)
-        except (SettingError, ValueError) as error:
+        except ValueError as error:
             raise CommandFailed(f"--node: {text!r}: {error}", exit_code=2) from None
         return cls(node_id, hosts)
 
