@@ -27,9 +27,9 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PREVIOUS = "aefab62"
-PREVIOUS_REPORTS = "0.4.0"
-PREVIOUS_CLUSTER_VERSION = 9
+PREVIOUS = "eb5939c"
+PREVIOUS_REPORTS = "0.5.0"
+PREVIOUS_CLUSTER_VERSION = 10
 PATIENCE_S = 120.0
 OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
 """Replicas compare their checksums every second, also across releases."""
@@ -198,7 +198,7 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
             for url in cluster.urls:
                 assert await version_issues(http, url) == []
                 status = (await http.get(f"{url}/v1/status")).json()
-                assert status["upgrade"]["compatibility_level"] == "0.4"
+                assert status["upgrade"]["compatibility_level"] == "0.5"
                 await recorder.read_all(url)
             await until(replicas_agree, "equal replicas with every acknowledged edge")
             await asyncio.to_thread(cluster.stop, "node1")
