@@ -10,6 +10,9 @@ from typing import Final
 
 from cluster_core.errors import InvalidRequest
 
+CLAIMS: Final = 11
+"""Leaders hold claims (``txn/claims/``), and validate only the used parts of a node."""
+
 COMPATIBILITY_LEVELS: Final = 10
 """The member list records a compatibility level, which an older leader would drop."""
 

@@ -16,6 +16,7 @@ from tests.simulation.schedules import restoring, users
 from tests.simulation.schedules.backups import Archive
 from tests.simulation.schedules.compatibility import (
     CREATE_USER,
+    CURRENT,
     RAISE,
     behaviour,
     cypher,
@@ -42,6 +43,10 @@ def test_refusals_last_until_the_level_is_raised() -> None:
         ("0.2 0.5", ("0.3", "community")),
         ("0.3 0.4 0.5", ("0.4", "community")),
         ("0.5", ("0.5", "enterprise")),
+        ("0.3 0.6", ("0.3", "community")),
+        ("0.4 0.5 0.6", ("0.4", "community")),
+        ("0.5 0.6", ("0.5", "enterprise")),
+        ("0.6", ("0.5", "enterprise")),
     ],
 )
 def test_a_cluster_keeps_the_behaviour_that_it_had(releases, expected) -> None:
@@ -58,7 +63,7 @@ def test_an_upgrade_keeps_the_edition_of_a_cluster_with_a_second_database() -> N
         (node,) = world.nodes
         await run_release(world, "0.4")
         await cypher(node, "CREATE DATABASE shop")
-        await run_release(world, "0.5")
+        await run_release(world, CURRENT)
         for statement in ("CREATE DATABASE shop IF NOT EXISTS", "DROP DATABASE shop"):
             await cypher(node, statement)
             assert await behaviour(node) == ("0.4", "community")
@@ -80,12 +85,12 @@ def test_a_higher_level_does_not_take_the_edition_back() -> None:
 def test_a_second_database_changes_the_edition_for_good() -> None:
     async def scenario(world: World) -> None:
         (node,) = world.nodes
-        for release, expected in (("0.4", "community"), ("0.5", "enterprise")):
+        for release, expected in (("0.4", ("0.4", "community")), (CURRENT, ("0.5", "enterprise"))):
             await run_release(world, release)
             assert await behaviour(node) == ("0.4", "community")
             for statement in ("CREATE DATABASE shop", "DROP DATABASE shop"):
                 await cypher(node, statement)
-                assert await behaviour(node) == (release, expected)
+                assert await behaviour(node) == expected
 
     play(0, scenario, nodes=1)
 
@@ -115,7 +120,7 @@ def test_only_an_admin_sets_a_known_higher_level_after_the_upgrade() -> None:
         await run_release(world, "0.3")
         with pytest.raises(CypherError, match="needs cluster version 10"):
             await cypher(node, RAISE)
-        await run_release(world, "0.5")
+        await run_release(world, CURRENT)
         with pytest.raises(Forbidden):
             await node.ask(
                 lambda cluster: cluster.execute_cypher(RAISE, client=ClientInfo(is_admin=False))
@@ -133,12 +138,13 @@ def test_only_an_admin_sets_a_known_higher_level_after_the_upgrade() -> None:
 @pytest.mark.parametrize(
     ("source", "target", "preparation", "expected"),
     [
-        ("0.3", "0.5", "RETURN 1", "0.3"),
-        ("0.4", "0.5", "RETURN 1", "0.4"),
+        ("0.3", CURRENT, "RETURN 1", "0.3"),
+        ("0.4", CURRENT, "RETURN 1", "0.4"),
         ("0.5", "0.3", "RETURN 1", "0.5"),
         ("0.3", "0.4", "RETURN 1", "0.4"),
-        ("0.3", "0.5", RAISE, "0.5"),
-        ("0.3", "0.5", "CREATE DATABASE shop", "0.5"),
+        ("0.3", "0.5", "RETURN 1", "0.5"),
+        ("0.3", CURRENT, RAISE, "0.5"),
+        ("0.3", CURRENT, "CREATE DATABASE shop", "0.5"),
     ],
 )
 @pytest.mark.slow
@@ -191,7 +197,7 @@ def test_disaster_recovery_keeps_the_level() -> None:
         for node in lost:
             world.give_up(node)
         await refound(world, [survivor])
-        await upgrade_from(world, "0.5")
+        await upgrade_from(world, CURRENT)
         await require_refusal(survivor)
         await cypher(survivor, RAISE)
         assert await behaviour(survivor) == ("0.5", "enterprise")

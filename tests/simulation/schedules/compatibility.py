@@ -16,7 +16,8 @@ from tests.simulation.schedules.members import serves
 from tests.simulation.schedules.steps import settle
 from tests.simulation.schedules.upgrades import PATIENCE_S, restart_with, versions
 
-CLUSTER_VERSIONS: Final = {"0.2": 7, "0.3": 8, "0.4": 9, "0.5": 10}
+CLUSTER_VERSIONS: Final = {"0.2": 7, "0.3": 8, "0.4": 9, "0.5": 10, "0.6": 11}
+CURRENT: Final = "0.6"
 RAISE: Final = "ALTER DBMS SET COMPATIBILITY LEVEL '0.5'"
 CREATE_USER: Final = "CREATE USER ada IF NOT EXISTS SET PASSWORD 'long enough'"
 
@@ -49,7 +50,7 @@ async def run_release(world: World, release: str) -> None:
 
 async def upgrade_from(world: World, release: str) -> None:
     await run_release(world, release)
-    await run_release(world, "0.5")
+    await run_release(world, CURRENT)
 
 
 async def keep_refusals_until_raised(world: World) -> None:
@@ -61,7 +62,7 @@ async def keep_refusals_until_raised(world: World) -> None:
     await asyncio.sleep(world.random.uniform(0, 3))
     for node in world.nodes:
         await node.crash()
-    await upgrade_from(world, "0.5")
+    await upgrade_from(world, CURRENT)
     newcomer = world.add(peers=world.nodes[:1])
     newcomer.start()
     await world.until(lambda: serves(newcomer), PATIENCE_S, "the newcomer to serve")
