@@ -326,7 +326,7 @@ class Conflict(RetryError):
     may_wait = _Signal("may_wait")
     """The transaction is older than the intent that it met, and may wait for it (wait-die)."""
     is_locked = _Signal("is_locked")
-    """Another transaction holds an advisory lock that this one has tried."""
+    """Another transaction holds a lock that this one has tried."""
     met_earlier_attempt = _Signal("met_earlier_attempt")
     """An edge of a refused bundle is locked, perhaps by an earlier attempt of the same request."""
 
@@ -389,7 +389,7 @@ class Outdated(RequestError):
     status = 409
 
     needs_wider_reads = _Signal("wide")
-    """The read set has too many edges to validate, and a coarser one may pass."""
+    """The read set is too much to validate in one turn. It may pass if it is coarser, or locked."""
     has_other_indexes = _Signal("other_indexes")
     """The leader maintains other indexes than the write set assumes."""
 

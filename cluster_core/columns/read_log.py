@@ -46,6 +46,9 @@ class ReadLog:
     """The reads of all statements of a transaction."""
 
     def __init__(self) -> None:
+        self.clear()
+
+    def clear(self) -> None:
         self.searches: list[tuple[EntityClass, Where]] = []
         self.ids: dict[EntityClass | Lists, list[Array] | None] = {}
         """The entities of each class that were read, and the vertices whose lists were.

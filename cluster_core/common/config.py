@@ -238,6 +238,10 @@ class LimitConfig:
     cypher_timeout_ms_max: int = _setting(0, Subject.TIMEOUTS, le=_DAY_MS)
     """Longest timeout of a Cypher statement or transaction. If only --timeout-ms-max is given, it
     applies to Cypher too."""
+    lock_waits: Literal["yield", "hold"] = _setting("yield", Subject.TIMEOUTS)
+    """What a write does that meets a lock. With yield, it passes a holder that has been idle for 5
+    s, and any holder after half of its own timeout. With hold, it waits until its timeout and then
+    fails, as in Neo4j."""
     body_bytes_max: int = _setting(16 << 20, Subject.REQUESTS, ge=1_024)
     """Maximum size of a request body, other than Cypher."""
     cypher_body_bytes_max: int = _setting(0, Subject.REQUESTS, ge=1_024)
@@ -294,8 +298,8 @@ class LimitConfig:
     """Maximum bytes that a Cypher transaction writes. If only --body-bytes-max is given, it applies
     here too."""
     validated_changes_max: int = _setting(10_000, Subject.TRANSACTIONS, le=100_000)
-    """Maximum changes of one partition since the snapshot of a Cypher transaction that searches the
-    graph and writes. They are checked in one step."""
+    """Maximum changes of one partition that are checked in one step against the searches of a
+    Cypher transaction that writes. With more, it commits in several steps."""
     segment_parts_max: int = _setting(1_000, Subject.TRANSACTIONS, le=10_000)
     """Maximum changes that a partition prepares in one step of a large Cypher transaction."""
     segment_bytes_max: int = _setting(1 << 20, Subject.TRANSACTIONS, ge=1_024, le=4 << 20)

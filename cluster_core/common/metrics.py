@@ -14,6 +14,7 @@ __all__ = [
     "ColumnCacheMetrics",
     "DatabaseMetrics",
     "Durations",
+    "LockMetrics",
     "MemoryMetrics",
     "SearchMetrics",
     "ServerMetrics",
@@ -79,6 +80,27 @@ class SearchMetrics:
     """The number of indexes that do not fit the budget."""
     backlog: int = 0
     """The changes that background maintenance has yet to process."""
+
+
+@dataclass(slots=True)
+class LockMetrics:
+    """The lock waits of the transactions that this server coordinates."""
+
+    waiting: int = 0
+    waits: int = 0
+    waited_s: float = 0.0
+    """The total of the waits that have ended."""
+    deadlocks: int = 0
+    passed: int = 0
+    """Transactions that lost their locks to a waiter."""
+
+    def begin_wait(self) -> None:
+        self.waiting += 1
+        self.waits += 1
+
+    def end_wait(self, waited_s: float) -> None:
+        self.waiting -= 1
+        self.waited_s += waited_s
 
 
 class MemoryMetrics(NamedTuple):

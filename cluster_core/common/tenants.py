@@ -145,9 +145,9 @@ class Slots:
         self.used += count
         self._holdings[tenant] = self._holdings.get(tenant, 0) + count
 
-    def keep(self, tenant: Tenant) -> None:
-        """Take a slot for work that has been admitted already."""
-        self.release(tenant, -1)
+    def keep(self, tenant: Tenant, count: int = 1) -> None:
+        """Take slots for work that has been admitted already."""
+        self.release(tenant, -count)
 
     def release(self, tenant: Tenant, count: int = 1) -> None:
         self.used -= count

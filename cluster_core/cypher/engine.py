@@ -44,6 +44,7 @@ from cluster_core.cypher.fragments import (
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.logical.fragments import Split, split_of
+from cluster_core.cypher.logical.node_usage import node_usage
 from cluster_core.cypher.logical.rewriter import rewrite
 from cluster_core.cypher.notifications import NOTHING_TO_REVIEW, UNSTABLE_PAGE, Review
 from cluster_core.cypher.parser.clauses import Administration, Query
@@ -245,6 +246,7 @@ class _QueryProgram:
         self.columns = tuple(self._query.columns)
         self.review = review(query, self._info, text)
         starts_with_only_write = self._query.writes and self._starts_with_only_write()
+        self.node_usage = node_usage(self._query, self._info)
         rewrite(self._query, self._info)
         self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: dict[Hashable, tuple[GraphStatistics | None, Plan]] = {}

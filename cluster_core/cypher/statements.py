@@ -16,6 +16,7 @@ from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Path
 from cluster_core.errors import KotobaError
+from cluster_core.graph.evaluation.node_usage import NodeUsage
 from cluster_core.scan.previews import preview
 from cluster_core.scan.results import ServedConsistency
 
@@ -110,6 +111,11 @@ class Program(Protocol):
     @property
     def reads_files(self) -> bool:
         """True if it has ``LOAD CSV``."""
+        ...
+
+    @property
+    def node_usage(self) -> NodeUsage | None:
+        """The labels and properties of nodes that it reads, or None for all."""
         ...
 
     @property
@@ -253,6 +259,8 @@ class Statement(NamedTuple):
     parameters: Mapping[str, Datum]
     now_ms: int
     integer_ids: bool = False
+    seed: bytes = b""
+    """If set, every run draws the same random values."""
 
     @property
     def required_access(self) -> Access | Literal["load"]:
@@ -264,8 +272,8 @@ class Statement(NamedTuple):
 class CypherTransaction(Protocol):
     """An explicit transaction of several statements, with optimistic concurrency control.
 
-    Its statements see one snapshot and their own changes, and hold only brief advisory locks before
-    the commit. Any error or a timeout ends it. Calls must not overlap, also with those of its
+    Its statements see one snapshot and their own changes, and lock what they change until it ends.
+    Any error or a timeout ends it. Calls must not overlap, also with those of its
     streamed results.
     """
 

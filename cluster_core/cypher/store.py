@@ -388,6 +388,10 @@ class Writes(Protocol):
         self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
     ) -> None: ...
 
+    def lock(self, element: Element, *, is_shared: bool) -> None:
+        """Have a loaded element locked before the statement ends, as the target of a change is."""
+        ...
+
     async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
         """Delete elements, which may be unloaded or already deleted.
 

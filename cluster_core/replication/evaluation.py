@@ -84,7 +84,6 @@ class Evaluation:
         self._engine = engine
         self._dead_spans = dead_spans or DeadSpans(engine)
         self._last_written = last_written
-        """No version, applied or in flight, has a later timestamp."""
         self._versions: dict[bytes, tuple[Timestamp, bytes, int]] = {}
         self._last_writer = 0
         """The index of the last entry that added to ``_versions``."""
@@ -171,6 +170,11 @@ class Evaluation:
         """
         return self.mode.name != "open" or timestamp < self._last_written
 
+    @property
+    def last_written(self) -> Timestamp:
+        """No version, applied or in flight, has a later timestamp."""
+        return self._last_written
+
     def _note_written(self, timestamp: Timestamp) -> None:
         self._last_written = max(self._last_written, timestamp)
 
@@ -193,6 +197,13 @@ class Evaluation:
         """The applied value of ``user_key`` at ``timestamp``, or empty if there was none."""
         found = mvcc.read_at(self._engine, user_key, timestamp)
         return b"" if found is None else found[1]
+
+    def stored_after(self, user_key: bytes, timestamp: Timestamp) -> Iterator[bytes]:
+        """The applied values of ``user_key`` above ``timestamp``, newest first."""
+        for written, value in mvcc.versions(self._engine, user_key):
+            if written <= timestamp:
+                break
+            yield value
 
     def in_flight(self, since: Timestamp) -> list[tuple[bytes, bytes]]:
         """The newest unapplied version of each key, if it is above ``since``."""

@@ -266,6 +266,7 @@ class Replica:
                 lost = NoLeader("leadership was lost; ask again")
                 self.evaluation.locks.abandon(lost)
                 self.evaluation.writers.abandon()
+                self.scope.claims.abandon(self.group)
                 self.evaluation = None
                 self._fail_durable_waiters()
                 self._leading_waiters.fail(lost)
@@ -713,4 +714,5 @@ class Replica:
         if self.evaluation is not None:
             self.evaluation.locks.abandon(error)
             self.evaluation.writers.abandon()
+            self.scope.claims.abandon(self.group)
             self.evaluation = None

@@ -8,6 +8,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId
 from cluster_core.replication.ack_barrier import AckBarrier
+from cluster_core.replication.locking.claim_table import ClaimTable
 
 __all__ = ["Scope"]
 
@@ -15,17 +16,18 @@ ReplicaT = TypeVar("ReplicaT")
 
 
 class Scope(Generic[ReplicaT]):
-    """The local replicas of ``partitions``, and the barrier that delays their responses.
+    """The local replicas of ``partitions``, their claims, and the barrier that delays responses.
 
     The host keeps ``replicas`` current. Code that looks a group up there cannot reach another
     database, whatever a peer's request names.
     """
 
-    __slots__ = ("changes_applied", "holds", "partitions", "replicas")
+    __slots__ = ("changes_applied", "claims", "holds", "partitions", "replicas")
 
     def __init__(self, partitions: Partitions | None, clock: HybridClock) -> None:
         self.partitions: Final = partitions
         self.replicas: Final[dict[GroupId, ReplicaT]] = {}
         self.holds: Final = AckBarrier(clock)
+        self.claims: Final = ClaimTable()
         self.changes_applied = 0
         """An estimate of the entries that the replicas have added to their change logs."""

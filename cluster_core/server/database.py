@@ -23,7 +23,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
+from cluster_core.common.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
 from cluster_core.common.ports import (
     Engine,
     HttpGet,
@@ -71,6 +71,7 @@ from cluster_core.storage.database_folders import database_folder
 from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.txn.advisory_locks import AdvisoryLocks
 from cluster_core.txn.atomic import AtomicExecutor
+from cluster_core.txn.claims.claimant import Claimants
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.edge_batches import Bundles
 from cluster_core.txn.edge_repair import EdgeRepair
@@ -128,6 +129,7 @@ class Shared(Protocol):
     budgets: Budgets
     column_metrics: ColumnCacheMetrics
     search_metrics: SearchMetrics
+    lock_metrics: LockMetrics
 
 
 class Database:
@@ -171,7 +173,11 @@ class Database:
         """Create two-phase commit, intent resolution and the executors of writes."""
         clock, config = self.clock, self.config
         self.participant = Participant(self.router, clock, config)
-        self.validation = ValidationRounds(self.router, self.leaders, clock, config.limits)
+        numbers, metrics = self._server.activity.local.numbers, self._server.lock_metrics
+        self.claimants = Claimants(self.router, clock, config.limits, numbers, metrics)
+        self.validation = ValidationRounds(
+            self.router, self.leaders, clock, config.limits, self.claimants.leader
+        )
         self.advisory_locks = AdvisoryLocks(self.router)
         deletion = EdgeDeletion(self.router, self.engine, clock, config)
         self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
@@ -189,7 +195,7 @@ class Database:
         )
         owners = self._key_owners = KeyOwners(self.router)
         self.executor = Executor(
-            self.router, clock, config, transactions, self._server.random, owners
+            self.router, clock, config, transactions, self._server.random, owners, self.claimants
         )
         delivery = Delivery(
             self.router,
@@ -202,6 +208,7 @@ class Database:
                 transactions,
                 self._server.random,
                 owners,
+                self.claimants,
             ),
             Bundles(self.router, transactions, clock, config.limits),
         )
@@ -381,7 +388,9 @@ class Database:
             self.searches,
             self._server.budgets.governor,
             self.validation,
+            self.claimants,
             self.advisory_locks,
+            self._server.budgets.admission,
             self.name,
             self._named_graphs,
             self.feed,
@@ -557,4 +566,5 @@ class Database:
         await self.reads.close()
         self._named_graphs.close()
         self.validation.close()
+        self.claimants.leader.close()
         await self._resolver.close()

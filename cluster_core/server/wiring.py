@@ -28,7 +28,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deployment import Setting
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics, SearchMetrics
+from cluster_core.common.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import (
     Engine,
@@ -386,6 +386,7 @@ class Subsystems(ABC):
         )
         self.column_metrics = ColumnCacheMetrics()
         self.search_metrics = SearchMetrics()
+        self.lock_metrics = LockMetrics()
         self.databases = OpenDatabases(self, self.router, self.database_catalog)
         self.default = self.databases.default
         self.rpc.on_unhandled = self.databases.open_for

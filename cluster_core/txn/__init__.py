@@ -18,8 +18,8 @@ deadlock: an older transaction waits briefly for a younger one, and a younger on
 may always wait. Statements read a snapshot without locks and are made serializable by optimistic
 *read-set validation* at commit (``read_validation.py``). If a statement has searched, the
 partitions that it only read validate without a log entry (``unlocked_reads.py``,
-``validation_round.py``). Small statements that change the same entity queue for *advisory locks*,
-which only spare them conflicts (``replication/locking/writer_queue.py``).
+``validation_round.py``). *Claims* keep other writers away from what a statement has changed or
+read, so that it finishes. Safety never depends on them (``claims/``).
 
 **Recovery** (``recovery.py``, driven by ``sweep.py``). If a coordinator falls silent, the home's
 current leader decides from the record. A missing record means abort.

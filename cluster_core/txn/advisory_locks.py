@@ -1,7 +1,8 @@
 """Requests for the advisory locks of ``replication/locking/writer_queue.py``.
 
-They need no quorum and report no failure: a transaction without its locks is merely more likely to
-conflict.
+They take the place of claims (``claims/``) below cluster version 11, and so serve only during an
+upgrade. They need no quorum and report no failure: a transaction without its locks is merely
+more likely to conflict.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ from cluster_core.errors import KotobaError
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.router import Router
 
-__all__ = ["AdvisoryLocks", "EntityKey"]
+__all__ = ["LOCKS_MAX", "AdvisoryLocks", "EntityKey"]
+
+LOCKS_MAX: Final = 8
+"""A statement that changes more stored entities takes no locks: each may cost a round trip."""
 
 EntityKey = tuple[GroupId, bytes]
 """An entity's group and its user key."""

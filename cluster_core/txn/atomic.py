@@ -13,12 +13,14 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock, wall_of
 from cluster_core.common.ports import Random
 from cluster_core.common.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
-from cluster_core.errors import Conflict, RequestError
+from cluster_core.errors import Conflict, Outdated, RequestError
 from cluster_core.graph.evaluation.decompose_transaction import (
     FetchedState,
     StateRequest,
@@ -40,6 +42,8 @@ from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import concurrently
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
+from cluster_core.txn.claims.claimant import Claimant, Claimants
+from cluster_core.txn.claims.write_check import is_blocked, needed_claim, require_unclaimed
 from cluster_core.txn.edge_claims import EdgeClaims
 from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_record_quota
 from cluster_core.txn.items import TransactionItem, result_of
@@ -91,8 +95,10 @@ class AtomicExecutor:
         transactions: TwoPhaseCommit,
         random: Random,
         owners: KeyOwners,
+        claimants: Claimants,
     ) -> None:
         self._router = router
+        self._claimants = claimants
         self._random = random
         self._owners = owners
         self._clock = clock
@@ -108,7 +114,27 @@ class AtomicExecutor:
 
         Raises the error of the first failed operation with its ``index``, NoLeader (certainly not
         executed), Conflict (contention lasted until ``deadline``), or OutcomeUnknown.
+
+        Operations wait here for the claims that block them. A statement gets Outdated instead,
+        since its own server has its claims.
         """
+        claimant: Claimant | None = None
+        try:
+            while True:
+                try:
+                    return await self._execute(item, deadline)
+                except Outdated as error:
+                    if item.answer is not None or not is_blocked(error):
+                        raise
+                    needed = needed_claim([error])
+                claimant = claimant or self._claimants.begin()
+                await claimant.acquire(needed, 0, deadline)
+                item = replace(item, owner=claimant.owner.number)
+        finally:
+            if claimant is not None:
+                claimant.end()
+
+    async def _execute(self, item: TransactionItem, deadline: float) -> TransactionResult:
         backoff = Backoff(self._random, deadline)
         partitions, known = self._partitions, self._router.leading(group_of(item.partition))[1]
         looks = wanted(item.operations, partitions, known.unique_indexes, known.edge_indexes)
@@ -252,6 +278,7 @@ class AtomicExecutor:
                 segmented=item.segmented,
                 answer=item.answer or b"",
                 unlocked=unlocked,
+                owner=item.owner,
             )
             return self._transactions.begin(request, parts, self._begin_of_attempt(begin))
         return self._write(item, parts, replica, evaluation, draft, deadline)
@@ -309,6 +336,7 @@ class AtomicExecutor:
                 raise LocksHeld(conflict[0])
         indexes = [index for index, _, _ in parts]
         evaluated = evaluate_transaction(own, evaluation, self._limits, indexes)
+        require_unclaimed(replica.scope.claims, evaluation, evaluated.writes, item.owner)
         if evaluation.held:
             wait_or_die_for(conflicting_reader(evaluation, evaluated.writes))
         timestamp = self._clock.now()
@@ -318,6 +346,8 @@ class AtomicExecutor:
             for index, relative in item.places(self._partitions)
         ]
         result = TransactionResult(results, timestamp)
+        if item.owner:  # the next holder can start while this entry is replicated
+            replica.scope.claims.release(item.owner, timestamp)
         if not evaluated.writes and not item.dedupe:
             return _when_confirmed(replica, result)
         _fill(draft, evaluated, timestamp)

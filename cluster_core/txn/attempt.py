@@ -43,6 +43,10 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """The parts are prepared in segments (``segmented_prepare.py``)."""
     unlocked: Sequence[tuple[GroupId, ReadSet]] = ()
     """The read sets of the groups without parts, which a validation round checks."""
+    owner: int = 0
+    """The number of the transaction's claims, if it has any."""
+    shares_claims: bool = False
+    """Other transactions have the same claims, so the commit does not release them."""
 
 
 class _Share:
@@ -127,7 +131,14 @@ class Transaction:
         share, request = self.remote[group], self.request
         operations = share.operations if request.indexed else []
         return PrepareItem(
-            self.id, self.begin, self.home, group, share.parts, operations, request.bundle
+            self.id,
+            self.begin,
+            self.home,
+            group,
+            share.parts,
+            operations,
+            request.bundle,
+            request.owner,
         )
 
     def refuse(self, group: GroupId, error: KotobaError) -> None:

@@ -60,6 +60,8 @@ from cluster_core.replication.waiters import ignore_outcome
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
+from cluster_core.txn.claims.claimant import Claimant, Claimants
+from cluster_core.txn.claims.write_check import is_blocked, needed_claim, require_unclaimed
 from cluster_core.txn.edge_claims import EdgeClaims
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
@@ -113,7 +115,17 @@ class _Begun(Enum):
 class _Job:
     """The execution state of one item, which ends with a result or an error."""
 
-    __slots__ = ("again", "begin", "blocked_by", "claims", "error", "item", "result", "transaction")
+    __slots__ = (
+        "again",
+        "begin",
+        "blocked_by",
+        "claims",
+        "error",
+        "item",
+        "owner",
+        "result",
+        "transaction",
+    )
 
     def __init__(self, item: Item) -> None:
         self.item = item
@@ -127,6 +139,8 @@ class _Job:
         self.blocked_by: asyncio.Future[None] | None = None
         """Completes when the blocking lock is released."""
         self.claims: EdgeClaims | None = None
+        self.owner = 0
+        """The number of the claimant that has acquired what another transaction had locked."""
 
     def outcome(self) -> OperationResult | KotobaError:
         if self.error is not None:
@@ -145,8 +159,10 @@ class Executor:
         transactions: TwoPhaseCommit,
         random: Random,
         owners: KeyOwners,
+        claimants: Claimants,
     ) -> None:
         self._router = router
+        self._claimants = claimants
         self._random = random
         self._owners = owners
         self._clock = clock
@@ -165,9 +181,30 @@ class Executor:
         """
         await self._learn_dead_edges(items)
         jobs = [_Job(item) for item in items]
+        await self._run(jobs, deadline, durable_here)
+        await self._run_blocked(jobs, deadline, durable_here)
+        return [job.outcome() for job in jobs]
+
+    async def _run(self, jobs: list[_Job], deadline: float, durable_here: bool) -> None:
         late = await self._pass(jobs, deadline, durable_here)
         await asyncio.gather(*(self._try_until(job, deadline, durable_here) for job in late))
-        return [job.outcome() for job in jobs]
+
+    async def _run_blocked(self, jobs: list[_Job], deadline: float, durable_here: bool) -> None:
+        """Run the jobs again that a claim has blocked. They wait together, as one claimant."""
+        claimant: Claimant | None = None
+        try:
+            while jobs := [job for job in jobs if job.error and is_blocked(job.error)]:
+                claimant = claimant or self._claimants.begin()
+                await claimant.acquire(needed_claim(job.error for job in jobs), 0, deadline)
+                for job in jobs:
+                    job.error, job.owner = None, claimant.owner.number
+                await self._run(jobs, deadline, durable_here)
+        except RetryError as error:
+            for job in jobs:
+                job.error = error
+        finally:
+            if claimant is not None:
+                claimant.end()
 
     async def _try_until(self, job: _Job, deadline: float, durable_here: bool) -> None:
         """Retry a blocked or conflicted job by itself until it finishes or times out."""
@@ -210,6 +247,8 @@ class Executor:
                 await self._run_transactions([job], deadline)
             if job.again or job.blocked_by is not None:
                 await self._try_until(job, deadline, durable_here)
+        if job.error is not None:
+            await self._run_blocked([job], deadline, durable_here)
         return _raised(job.outcome())
 
     async def _learn_dead_edges(self, items: Sequence[Item]) -> None:
@@ -397,6 +436,8 @@ class Executor:
                 item.fingerprint,
                 detach=detach,
                 batch=item.batch,
+                owner=job.owner,
+                shares_claims=True,
             )
             parts = [(0, partition, part) for partition, part in placed]
             if has_claims:
@@ -406,8 +447,8 @@ class Executor:
             return _Begun.TRANSACTION
         _require_unlocked(evaluation, own)
         outcomes = [evaluate(part, evaluation, self._config.limits) for part in own]
-        if evaluation.held:
-            _require_no_reader_conflict(evaluation, outcomes)
+        if evaluation.held or replica.scope.claims.holders:
+            _require_unheld(job, replica, evaluation, outcomes)
         return self._write(job, replica, draft, outcomes)
 
     def _create(self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
@@ -418,8 +459,8 @@ class Executor:
         part = PutVertex(item.digest, labels, item.block)
         _require_unlocked(evaluation, [part])
         outcome = evaluate(part, evaluation, self._config.limits)
-        if evaluation.held:
-            _require_no_reader_conflict(evaluation, [outcome])
+        if evaluation.held or replica.scope.claims.holders:
+            _require_unheld(job, replica, evaluation, [outcome])
         return self._write(job, replica, draft, [outcome])
 
     def _repeated(self, job: _Job, evaluation: Evaluation) -> _Begun | None:
@@ -515,10 +556,13 @@ def _is_keyless_creation(operation: Operation, evaluation: Evaluation) -> bool:
     )
 
 
-def _require_no_reader_conflict(evaluation: Evaluation, outcomes: list[Outcome]) -> None:
-    wait_or_die_for(
-        conflicting_reader(evaluation, [write for one in outcomes for write in one.writes])
-    )
+def _require_unheld(
+    job: _Job, replica: Replica, evaluation: Evaluation, outcomes: list[Outcome]
+) -> None:
+    """Raise if the writes touch the claim or the read set of another transaction."""
+    writes = [write for outcome in outcomes for write in outcome.writes]
+    require_unclaimed(replica.scope.claims, evaluation, writes, job.owner)
+    wait_or_die_for(conflicting_reader(evaluation, writes))
 
 
 def _require_unlocked(evaluation: Evaluation, parts: list[Part]) -> None:

@@ -82,6 +82,8 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     """The read set of all partitions that ``read_set`` omits. If it is set, a validation round may
     take the place of locks (``unlocked_reads.py``).
     """
+    owner: int = 0
+    """The number of the transaction's claims (``claims/``), if it has any."""
 
     def __post_init__(self) -> None:
         if not (self.operations or self.write_sets or self.segmented or self.dedupe):
@@ -97,7 +99,7 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
         if not (self.read_set and (first := self.read_set[0][1]).sieves):
             return self
         listed = [pair for pair in self.read_set if pair[1].entries or pair[1].lists]
-        predicates = ReadSet(first.since, [], [], first.sieves)
+        predicates = ReadSet(first.since, [], [], first.sieves, first.usage)
         return msgspec.structs.replace(self, read_set=listed, predicates=predicates)
 
     def with_locked_reads(self, partitions: Partitions) -> TransactionItem:

@@ -43,6 +43,8 @@ from cluster_core.graph.evaluation.parts import (
 )
 from cluster_core.graph.model.values import encode_message, message_decoder
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.locking.claim_table import ClaimTable
+from cluster_core.replication.locking.claims import Writes
 from cluster_core.replication.locking.intents import Intent
 from cluster_core.replication.locking.locks import Priority
 from cluster_core.replication.locking.segments import (
@@ -56,11 +58,12 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
+from cluster_core.txn.claims.write_check import require_unclaimed
 from cluster_core.txn.read_validation import (
     conflicting_reader,
     conflicting_writer,
     read_set_among,
-    validate_except_lists,
+    validate_entries,
     validate_read_set,
 )
 from cluster_core.txn.records import (
@@ -178,18 +181,24 @@ def make_intent(
     limits: LimitConfig,
     operations: Sequence[int] = (),
     bundle: bool = False,
+    claims: ClaimTable,
+    claimant: int = 0,
 ) -> tuple[Intent, list[tuple[int, Answer]]]:
     """Evaluate ``parts`` and build the intent that locks their writes and reads.
 
     A part that changes nothing is also locked until the transaction is decided. Raises the errors
     of evaluation. On a lock conflict, wait-die prevents deadlock: LocksHeld if this transaction is
-    the older one, Conflict if it is the younger. A ``bundle`` raises PartsRefused instead.
+    the older one, Conflict if it is the younger. A write that meets one of ``claims``, other than
+    those of ``claimant``, raises Outdated. A ``bundle`` raises PartsRefused for all of these.
     """
     read_set, priority = read_set_among(parts), (begin, transaction)
     detach = b"" if bundle else _detached(parts)
     owner, in_segments = transaction_of(transaction), is_segment(transaction)
     if read_set is not None:
-        (validate_except_lists if in_segments else validate_read_set)(evaluation, read_set, limits)
+        if in_segments:
+            validate_entries(evaluation, read_set)
+        else:
+            validate_read_set(evaluation, read_set, limits)
         wait_or_die_for(conflicting_writer(evaluation, read_set), priority)
     locks = (
         locks_of_bundle(parts, evaluation)
@@ -201,8 +210,8 @@ def make_intent(
         evaluated, failed = evaluate_independent(parts, evaluation, limits)
         if conflict is not None:
             failed += _locked(evaluation, parts, transaction)
-        if evaluation.held and conflicting_reader(evaluation, evaluated.writes) is not None:
-            failed += _held_against(evaluation, parts, limits)
+        if _is_held(evaluation, claims, evaluated.writes):
+            failed += _held_against(evaluation, claims, parts, limits)
         if failed:
             raise PartsRefused(
                 [operations[position] for position in failed],
@@ -212,6 +221,7 @@ def make_intent(
         _wait_or_die(*conflict, priority)
     else:
         evaluated = evaluate_transaction(parts, evaluation, limits, operations)
+        require_unclaimed(claims, evaluation, evaluated.writes, claimant, detaches=bool(detach))
         if evaluation.held:
             reader = conflicting_reader(evaluation, evaluated.writes, detach, owner)
             wait_or_die_for(reader, priority)
@@ -245,14 +255,21 @@ def _wait_or_die(entity: EntityId, holder: Priority, own: Priority) -> NoReturn:
     raise Conflict("another transaction holds a conflicting lock; try again")
 
 
-def _held_against(evaluation: Evaluation, parts: Sequence[Part], limits: LimitConfig) -> list[int]:
-    """Return the positions of a bundle's parts that would touch another transaction's read set."""
+def _is_held(evaluation: Evaluation, claims: ClaimTable, writes: Writes) -> bool:
+    """Return True if ``writes`` touch the read set or the claim of another transaction."""
+    if evaluation.held and conflicting_reader(evaluation, writes) is not None:
+        return True
+    return bool(claims.holders) and claims.blocks(writes, evaluation.record, 0, detaches=False)
+
+
+def _held_against(
+    evaluation: Evaluation, claims: ClaimTable, parts: Sequence[Part], limits: LimitConfig
+) -> list[int]:
+    """Return the positions of a bundle's parts for which :func:`_is_held` is true."""
     return [
         position
         for position, part in enumerate(parts)
-        if conflicting_reader(
-            evaluation, evaluate_independent([part], evaluation, limits)[0].writes
-        )
+        if _is_held(evaluation, claims, evaluate_independent([part], evaluation, limits)[0].writes)
     ]
 
 
@@ -434,6 +451,8 @@ class Participant:
             limits=self._config.limits,
             operations=item.operations,
             bundle=item.bundle,
+            claims=replica.scope.claims,
+            claimant=item.owner,
         )
         draft.advance(prepared)
         draft.prepare(intent)

@@ -17,20 +17,21 @@ held, a write pays for a single check.
 Validation runs in one event-loop turn, so its work is bounded. The cost of a predicate read is the
 number of changes in the partition since the snapshot, regardless of how much it matched. The cost
 of an adjacency list is its length. A partition without a write since the snapshot skips step 1.
-A segment of a large transaction locks its lists first, and checks them for past writes afterwards,
-over any number of turns.
+A segment of a large transaction locks its lists and predicates first, and checks them for past
+writes afterwards, over any number of turns.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import count, islice
-from typing import Final
+from itertools import chain, count, islice
+from typing import Any, Final
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp, id_of
 from cluster_core.errors import Conflict, NoLeader, Outdated
+from cluster_core.graph.evaluation.conflict_causes import outdated_by
 from cluster_core.graph.evaluation.parts import Part, decode_change
 from cluster_core.graph.evaluation.read_set import ReadSet, ReadSetMatcher
 from cluster_core.graph.indexes.definitions import IndexState
@@ -46,8 +47,9 @@ __all__ = [
     "conflicting_reader",
     "conflicting_writer",
     "read_set_among",
-    "validate_except_lists",
+    "validate_entries",
     "validate_locked_lists",
+    "validate_locked_predicates",
     "validate_read_set",
 ]
 
@@ -56,6 +58,12 @@ WALKED_MAX: Final = 10_000
 
 WALKED_PER_TURN: Final = 2_000
 """Adjacency entries of locked lists that are examined between yields."""
+
+CHANGES_PER_TURN: Final = 250
+"""Changes that are tested against locked predicates between yields, at up to 20 µs each."""
+
+VERSIONS_MAX: Final = 1_000
+"""Maximum versions of changed nodes that are compared for an unlocked read set."""
 
 _SEEK_ENTRIES: Final = 8
 """Starting a scan takes as long as reading this many entries."""
@@ -78,34 +86,51 @@ def validate_read_set(
     is_unlocked: bool = False,
     walked: Iterator[int] | None = None,
 ) -> None:
-    """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check.
+    """Raise Outdated if the read set is stale, with ``wide`` if it is too much for one turn.
 
-    A transaction that locks its reads takes effect later, so an entity may have matched a predicate
-    in between. One that ``is_unlocked`` took effect at some earlier time, so every version counts.
-    Calls that share the counter ``walked`` share one limit on adjacency entries.
+    A transaction that locks its reads takes effect later, so what it read may have changed and
+    changed back. One that ``is_unlocked`` took effect at some earlier time, so every version
+    counts. Calls that share the counter ``walked`` share one limit on adjacency entries.
     """
-    validate_except_lists(evaluation, read_set, limits, is_unlocked=is_unlocked)
-    is_written = evaluation.is_written_after(read_set.since)
-    if is_written and _has_newer_list(evaluation, read_set, walked or count()):
-        raise _changed()
+    validate_entries(evaluation, read_set, is_unlocked=is_unlocked)
+    if evaluation.is_written_after(read_set.since):
+        _validate_predicates(evaluation, read_set, limits.validated_changes_max, is_unlocked)
+        _validate_lists(evaluation, read_set, walked or count())
 
 
-def validate_except_lists(
-    evaluation: Evaluation, read_set: ReadSet, limits: LimitConfig, *, is_unlocked: bool = False
+def validate_entries(
+    evaluation: Evaluation, read_set: ReadSet, *, is_unlocked: bool = False
 ) -> None:
-    """Like :func:`validate_read_set`, but leave out the applied entries of adjacency lists."""
+    """Like :func:`validate_read_set`, but check lists and predicates only against what is in
+    flight."""
     _require_history(evaluation, read_set)
     if _has_dropped_index(evaluation, read_set):
         raise Outdated("a unique index that the statement read is no longer maintained")
-    if not evaluation.is_written_after(read_set.since):
+    if evaluation.is_written_after(read_set.since):
+        matcher = ReadSetMatcher(read_set)
+        _require_untouched(evaluation, matcher, _newer_entries(evaluation, read_set, is_unlocked))
+        _require_untouched(evaluation, matcher, _newer_in_flight(evaluation, read_set, is_unlocked))
+
+
+async def validate_locked_predicates(
+    replica: Replica, evaluation: Evaluation, read_set: ReadSet
+) -> None:
+    """Like :func:`validate_locked_lists`, for predicate reads."""
+    if not (read_set.sieves and evaluation.is_written_after(read_set.since)):
         return
-    matcher = ReadSetMatcher(read_set)
-    if (
-        _has_newer_entry(evaluation, read_set)
-        or _has_newer_change(evaluation, matcher, limits.validated_changes_max, is_unlocked)
-        or _has_newer_in_flight(evaluation, matcher, is_unlocked)
-    ):
-        raise _changed()
+    matcher = ReadSetMatcher(ReadSet(read_set.since, [], [], read_set.sieves, read_set.usage))
+    begin, last = keys.change(evaluation.group, read_set.since + 1, b""), evaluation.last_written
+    end = keys.change(evaluation.group, last + 1, b"")
+    while True:
+        if replica.evaluation is not evaluation:
+            raise NoLeader("leadership was lost; ask again")
+        page = list(islice(evaluation.stored(begin, end), CHANGES_PER_TURN))
+        _require_unchanged(evaluation, matcher, page, every_version=False)
+        if len(page) < CHANGES_PER_TURN:
+            break
+        begin = page[-1][0] + b"\0"
+        await give_way(LOCK_HOLDERS)
+    _require_history(evaluation, read_set)
 
 
 async def validate_locked_lists(
@@ -126,11 +151,11 @@ async def validate_locked_lists(
             if replica.evaluation is not evaluation:
                 raise NoLeader("leadership was lost; ask again")
             versions = evaluation.stored_versions(begin, end, read_set.since)
-            page = [key for key, _ in islice(versions, WALKED_PER_TURN)]
-            if any(keys.split_version(key)[1] > read_set.since for key in page):
-                raise _changed()
+            page = list(islice(versions, WALKED_PER_TURN))
+            for key, value in page:
+                _require_old(key, value, read_set.since)
             walked += _SEEK_ENTRIES + len(page)
-            begin = page[-1] + b"\0" if len(page) == WALKED_PER_TURN else end
+            begin = page[-1][0] + b"\0" if len(page) == WALKED_PER_TURN else end
     _require_history(evaluation, read_set)  # a tombstone may have been collected meanwhile
 
 
@@ -139,8 +164,10 @@ def _require_history(evaluation: Evaluation, read_set: ReadSet) -> None:
         raise Outdated("the history since the statement's snapshot is no longer retained")
 
 
-def _changed() -> Outdated:
-    return Outdated("data that the statement read has changed")
+def _too_wide(detail: str, **extra: Any) -> Outdated:
+    error = Outdated(detail, **extra)
+    error.needs_wider_reads = True
+    return error
 
 
 def _has_dropped_index(evaluation: Evaluation, read_set: ReadSet) -> bool:
@@ -151,73 +178,102 @@ def _has_dropped_index(evaluation: Evaluation, read_set: ReadSet) -> bool:
     return False
 
 
-def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
-    found = evaluation.newest_each(read_set.entries)
-    return bool(found) and max(found.values())[0] > read_set.since
+def _newer_entries(
+    evaluation: Evaluation, read_set: ReadSet, every_version: bool
+) -> Iterable[tuple[bytes, bytes]]:
+    """Return the newest or every later version of the entries that have one."""
+    since, found = read_set.since, evaluation.newest_each(read_set.entries)
+    newest = {key: value for key, (written, value) in found.items() if written > since}
+    if not newest or read_set.usage is None:
+        return newest.items()
+    _require_applied(evaluation, since)
+    if not every_version:
+        return newest.items()
+    in_flight = (version for version in evaluation.all_in_flight() if version[0] in newest)
+    stored = ((key, value) for key in newest for value in evaluation.stored_after(key, since))
+    versions = list(islice(chain(in_flight, stored), VERSIONS_MAX + 1))
+    if len(versions) > VERSIONS_MAX:
+        raise _too_wide("the nodes that the statement read have too many versions to compare")
+    return versions
 
 
-def _has_newer_list(evaluation: Evaluation, read_set: ReadSet, walked: Iterator[int]) -> bool:
+def _newer_in_flight(
+    evaluation: Evaluation, read_set: ReadSet, every_version: bool
+) -> Iterable[tuple[bytes, bytes]]:
+    if not evaluation.is_writing:
+        return ()
+    if read_set.sieves:
+        _require_applied(evaluation, read_set.since)
+        if every_version:
+            return evaluation.all_in_flight()
+    return evaluation.in_flight(read_set.since)
+
+
+def _require_applied(evaluation: Evaluation, since: Timestamp) -> None:
+    """A comparison needs the versions of the snapshot, which are read from the applied state."""
+    if evaluation.hides_version(since):
+        raise Conflict("the leader has not yet applied the data that was read")
+
+
+def _validate_lists(evaluation: Evaluation, read_set: ReadSet, walked: Iterator[int]) -> None:
     for prefix in read_set.lists:
-        for key, _ in evaluation.stored_versions(prefix, keys.after(prefix), read_set.since):
-            if keys.split_version(key)[1] > read_set.since:
-                return True
+        for key, value in evaluation.stored_versions(prefix, keys.after(prefix), read_set.since):
+            _require_old(key, value, read_set.since)
             if next(walked) >= WALKED_MAX:
-                error = Outdated("the statement read too many edges to validate")
-                error.needs_wider_reads = True
-                raise error
-    return False
+                raise _too_wide("the statement read too many edges to validate")
 
 
-def _has_newer_change(
-    evaluation: Evaluation, matcher: ReadSetMatcher, most: int, every_version: bool
-) -> bool:
-    """Check the predicate reads against the snapshot, and the newest or every later version."""
-    read_set, group = matcher.read_set, evaluation.group
+def _require_old(adjacency_key: bytes, value: bytes, since: Timestamp) -> None:
+    user_key, written = keys.split_version(adjacency_key)
+    if written > since:
+        raise outdated_by(user_key, b"", value, None)
+
+
+def _validate_predicates(
+    evaluation: Evaluation, read_set: ReadSet, limit: int, every_version: bool
+) -> None:
     if not read_set.sieves:
-        return False
-    end = keys.after(keys.table_prefix(group, keys.CHANGE))
-    changes = evaluation.stored(keys.change(group, read_set.since + 1, b""), end)
+        return
+    begin = keys.change(evaluation.group, read_set.since + 1, b"")
+    changes = evaluation.stored(begin, keys.after(keys.table_prefix(evaluation.group, keys.CHANGE)))
+    page = list(islice(changes, limit + 1))
+    if len(page) > limit:
+        name = "validated_changes_max"
+        detail = (
+            f"a partition had over {limit} changes while this transaction searched the graph; look "
+            f"nodes up by a unique constraint, or use CALL {{ … }} IN TRANSACTIONS ({name})"
+        )
+        raise _too_wide(detail, limit=limit, name=name)
+    _require_unchanged(evaluation, ReadSetMatcher(read_set), page, every_version=every_version)
+
+
+def _require_unchanged(
+    evaluation: Evaluation, matcher: ReadSetMatcher, changes: Writes, *, every_version: bool
+) -> None:
+    """Check the predicate reads against the entities of ``changes``, which are CHANGE pairs."""
     suspects: list[tuple[bytes, Timestamp]] = []
-    for key, value in islice(changes, most):
+    for key, value in changes:
         change = decode_change(key[-ID_BYTES:], value)
         kind = EDGE if change.op.endswith("edge") else VERTEX
         labels = change.labels + change.before
-        if any(sieve.admits(kind, labels) for sieve in read_set.sieves):
-            suspects.append((keys.entity(group, change.entity), keys.change_time(key)))
-    if next(changes, None) is not None:
-        detail = (
-            f"a partition had over {most} changes while this transaction searched the graph; look "
-            "nodes up by a unique constraint, or use CALL { … } IN TRANSACTIONS"
-        )
-        name = "validated_changes_max"
-        raise Outdated(f"{detail} ({name})", limit=most, name=name)
+        if any(sieve.admits(kind, labels) for sieve in matcher.read_set.sieves):
+            suspects.append((keys.entity(evaluation.group, change.entity), keys.change_time(key)))
     if every_version:
         newer = ((user_key, evaluation.stored_at(user_key, at)) for user_key, at in suspects)
     else:
         newer = ((user_key, evaluation.record(user_key)) for user_key in dict(suspects))
-    return _differs(evaluation, matcher, newer)
+    _require_untouched(evaluation, matcher, newer)
 
 
-def _has_newer_in_flight(
-    evaluation: Evaluation, matcher: ReadSetMatcher, every_version: bool
-) -> bool:
-    if not evaluation.is_writing:
-        return False
-    since = matcher.read_set.since
-    if matcher.read_set.sieves and evaluation.hides_version(since):
-        raise Conflict("the leader has not yet applied the data that was read")
-    if every_version and matcher.read_set.sieves:
-        return _differs(evaluation, matcher, evaluation.all_in_flight())
-    return _differs(evaluation, matcher, evaluation.in_flight(since))
-
-
-def _differs(
+def _require_untouched(
     evaluation: Evaluation, matcher: ReadSetMatcher, newer: Iterable[tuple[bytes, bytes]]
-) -> bool:
+) -> None:
     def as_read(user_key: bytes) -> bytes:
         return evaluation.stored_at(user_key, matcher.read_set.since)
 
-    return any(matcher.is_touched(user_key, value, as_read) for user_key, value in newer)
+    for user_key, value in newer:
+        if matcher.is_touched(user_key, value, as_read):
+            raise outdated_by(user_key, as_read(user_key), value, matcher.read_set.usage)
 
 
 # 2. and 3. Pending and future writes.
@@ -240,7 +296,7 @@ def conflicting_writer(evaluation: Evaluation, read_set: ReadSet) -> Intent | No
             return is_segment(intent.transaction) or matcher.is_touched_by_any(
                 intent.writes, evaluation.record
             )
-        return matcher.has_any_key(intent.writes)
+        return matcher.has_any_key(intent.writes, evaluation.record)
 
     return _oldest(filter(conflicts, intents))
 

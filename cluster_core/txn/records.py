@@ -83,6 +83,8 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
     """The parts are independent and need no results (``edge_batches.py``). A server that ignores
     this field prepares the same intent, but does not report ``refused``.
     """
+    owner: int = 0
+    """The number of the transaction's claims (``claims/``), if it has any."""
 
     def __post_init__(self) -> None:
         if self.bundle and len(self.operations) != len(self.parts):

@@ -78,7 +78,7 @@ def _cut(read_set: ReadSet, limits: LimitConfig) -> Iterator[ReadSet]:
     reads = max(len(entries), len(lists), 1)
     size = READS_PER_PART * _segment_parts(reads // READS_PER_PART, limits)
     for at in range(0, reads, size):
-        piece = ReadSet(read_set.since, [], [], [] if at else read_set.sieves)
+        piece = ReadSet(read_set.since, [], [], [] if at else read_set.sieves, read_set.usage)
         piece.entries.extend(entries[at : at + size])  # the constructor would validate each key
         piece.lists.extend(lists[at : at + size])
         yield piece

@@ -46,7 +46,11 @@ from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.router import RETRY_DELAY_S, Router, confirm
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.participant import LocksHeld, Participant
-from cluster_core.txn.read_validation import read_set_among, validate_locked_lists
+from cluster_core.txn.read_validation import (
+    read_set_among,
+    validate_locked_lists,
+    validate_locked_predicates,
+)
 from cluster_core.txn.records import PrepareItem
 from cluster_core.txn.segmentation import segments_of
 
@@ -132,7 +136,9 @@ class SegmentedPrepare:
                 "raise the timeout, or use CALL { … } IN TRANSACTIONS"
             )
         name = segment_id(transaction.id, next(attempt.numbers), is_last=is_last)
-        item = PrepareItem(name, transaction.begin, transaction.home, group, parts)
+        item = PrepareItem(
+            name, transaction.begin, transaction.home, group, parts, owner=transaction.request.owner
+        )
 
         async def ask(node: NodeId) -> None:
             if node == self._router.node_id:
@@ -170,4 +176,5 @@ class SegmentedPrepare:
             await asyncio.sleep(RETRY_DELAY_S)
         await (replica.propose(draft, deadline) if draft else confirm(replica))
         if (read_set := read_set_among(item.parts)) is not None:
+            await validate_locked_predicates(replica, evaluation, read_set)
             await validate_locked_lists(replica, evaluation, read_set)

@@ -400,6 +400,8 @@ class TwoPhaseCommit:
             remember(replica, draft, request.dedupe, entry)
         if request.batch:
             remember_batch(replica, draft, request.batch, request.fingerprint, commit)
+        if request.owner and not request.shares_claims:
+            replica.scope.claims.release(request.owner, commit)
 
     def _evaluate_own(
         self, transaction: Transaction, evaluation: Evaluation, now: Timestamp
@@ -414,6 +416,8 @@ class TwoPhaseCommit:
             limits=self._config.limits,
             operations=transaction.own.operations if transaction.request.indexed else (),
             bundle=transaction.request.bundle,
+            claims=self._router.scope.claims,
+            claimant=transaction.request.owner,
         )
         transaction.answers.update(answers)
         return intent

@@ -12,14 +12,13 @@ on, and so does any successor, which needs the vote of one of them.
 Rows that pass may be returned to a client, so a leader does not pass a snapshot that its
 acknowledgement barrier would hold (``replication/ack_barrier.py``).
 
-A round can also take advisory locks that are free (``replication/locking/writer_queue.py``). It
-never waits for one.
+A round can also take claims that are free (``claims/``). It never waits for one.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import count
 from typing import Any, NamedTuple
 
@@ -38,6 +37,7 @@ from cluster_core.replication.quorum_rounds import QuorumRounds, Round
 from cluster_core.replication.replica_tables import Here
 from cluster_core.replication.router import Router
 from cluster_core.txn.advisory_locks import EntityKey
+from cluster_core.txn.claims.leader import ClaimLeader, ClaimRequest
 from cluster_core.txn.read_validation import conflicting_writer, validate_read_set
 
 __all__ = ["ValidationRounds"]
@@ -49,8 +49,10 @@ class _Check(msgspec.Struct, array_like=True, frozen=True):
     read_sets: list[tuple[list[GroupId], ReadSet]]
     commit: Timestamp
     priority: Priority
-    owner: int
-    locks: list[EntityKey]
+    owner: int = 0
+    locks: list[EntityKey] = []
+    """The advisory locks that a server of release 0.5 asks for, as ``owner``."""
+    claim: ClaimRequest | None = None
 
 
 class _Request(msgspec.Struct, array_like=True, frozen=True):
@@ -86,11 +88,17 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
     """Runs validation rounds for local transactions, and responds to those of peers."""
 
     def __init__(
-        self, router: Router, leaders: ConfirmedLeaders, clock: HybridClock, limits: LimitConfig
+        self,
+        router: Router,
+        leaders: ConfirmedLeaders,
+        clock: HybridClock,
+        limits: LimitConfig,
+        claims: ClaimLeader,
     ) -> None:
         super().__init__(router, leaders, "txn.validate", _decode_response)
         self._clock = clock
         self._limits = limits
+        self._claims = claims
         self._numbers = count()
         self._expiry = Expiry(lambda: NoLeader("the reads were not validated in time"))
         self._rpc.handle_at_once("txn.validate", self._serve)
@@ -102,28 +110,25 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
         *,
         commit: Timestamp = 0,
         priority: Priority = (0, b""),
-        owner: int = 0,
-        locks: Sequence[EntityKey] = (),
+        claims: Mapping[NodeId, ClaimRequest] | None = None,
     ) -> asyncio.Future[None]:
         """Validate ``read_sets`` in a round that begins after this call.
 
         Raises, or the future fails with, Outdated, NoLeader, Unavailable or Conflict. A Conflict
         with an intent has ``may_wait`` if ``priority`` is the older one (wait-die). One with
-        ``is_locked`` means that another ``owner`` holds one of the advisory ``locks``; each of
-        them must be in a group of ``read_sets``.
+        ``is_locked`` means that one of ``claims`` would have to wait. ``read_sets`` must include
+        their locks.
         """
         checks: dict[NodeId, _Check] = {}
         for group, read_set in read_sets:
             if (node := self._router.ready_leader(group)) is None:
                 raise NoLeader(f"no leader is known for {self._router.partitions.title_of(group)}")
             if (check := checks.get(node)) is None:
-                check = checks[node] = _Check([], commit, priority, owner, [])
+                check = checks[node] = _Check([], commit, priority, claim=(claims or {}).get(node))
             if check.read_sets and check.read_sets[-1][1] == read_set:
                 check.read_sets[-1][0].append(group)
             else:
                 check.read_sets.append(([group], read_set))
-            if locks:
-                check.locks.extend(entity for entity in locks if entity[0] == group)
         passed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._next_questions()[next(self._numbers)] = _Validation(checks, commit, passed)
         return self._expiry.watch(passed, deadline)
@@ -231,11 +236,14 @@ class ValidationRounds(QuorumRounds[_Validation, _Response]):
         return commit <= self._clock.latest and self._clock.is_covered(commit)
 
     def _lock(self, check: _Check) -> None:
-        for group, key in check.locks:
-            if not self._router.leading(group)[1].writers.try_lock(key, check.owner):
-                error = Conflict("another transaction is changing this entity")
-                error.is_locked = True
-                raise error
+        leading = self._router.leading
+        is_free = all(
+            leading(group)[1].writers.try_lock(key, check.owner) for group, key in check.locks
+        )
+        if not (is_free and (check.claim is None or self._claims.try_grant(check.claim))):
+            error = Conflict("another transaction is changing this entity")
+            error.is_locked = True
+            raise error
 
     def _validate(
         self, groups: list[GroupId], read_set: ReadSet, check: _Check, walked: Iterator[int] | None

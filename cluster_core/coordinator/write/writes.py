@@ -249,10 +249,13 @@ class Writes:
 
     async def statement(self, item: TransactionItem, deadline: float) -> TransactionResult:
         """Commit a statement's transaction. Its admission cost is capped to leave room for
-        others.
+        others. One with claims is always admitted, since the others may be waiting for it.
         """
         count = min(item.operation_count(), self._limits.transaction_operations_max)
-        tenant = self._enter(count)
+        if item.owner:
+            self._in_flight.keep(tenant := OWNER.get().tenant, count)
+        else:
+            tenant = self._enter(count)
         try:
             result = await self._delivery.transaction(
                 item, deadline, self._limits.timeout_ms / 1000

@@ -30,6 +30,7 @@ class AdministrationProgram:
     """A prepared command. ``prepare`` compiles the query for its arguments."""
 
     reads_files = in_transactions = is_autonomous = may_batch = False
+    node_usage = None
     fingerprint = ""
     columns = ()
 

@@ -23,6 +23,7 @@ class SchemaProgram:
 
     reads_files = False
     in_transactions = is_autonomous = may_batch = False
+    node_usage = None
     columns = ()
     fingerprint = ""
 

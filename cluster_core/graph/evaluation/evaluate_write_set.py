@@ -6,8 +6,8 @@ keys, and the records of deleted edges.
 
 - If the partition maintains other indexes for the labels, the commit is repeated with operations.
 - If a new unique key is taken, or a record violates a constraint, the statement fails.
-- The statement runs again if a changed entity or an end of a new edge has a version above the
-  snapshot, a deleted edge is gone, a deleted vertex has further edges, a new id is in use, or an
+- The statement runs again if a changed entity has a version above the snapshot, an end of a new
+  edge or a deleted edge is gone, a deleted vertex has further edges, a new id is in use, or an
   edge's unique key has another owner than in the snapshot.
 
 The search for newer versions is skipped if the partition has had no write since the snapshot. The
@@ -16,10 +16,11 @@ end of a restore or of standby operation counts as a write.
 
 from __future__ import annotations
 
-from typing import NoReturn, Protocol
+from typing import Protocol
 
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import NameTaken, Outdated
+from cluster_core.graph.evaluation.conflict_causes import changed, title_of
 from cluster_core.graph.evaluation.key_ownership import evaluate_ownership
 from cluster_core.graph.evaluation.parts import Change, View, WriteSet
 from cluster_core.graph.evaluation.write_set_builder import index_ids
@@ -75,10 +76,14 @@ def _require_same_indexes(part: WriteSet, view: LeaderView) -> None:
 
 
 def _require_unchanged(part: WriteSet, view: LeaderView) -> None:
-    found = view.newest_each(part.unchanged)
+    found = view.newest_each(part.unchanged + part.live)
     for key in part.unchanged:
         if key not in found or found[key][0] > part.since:
-            _outdated()
+            record = found[key][1] if key in found else b""
+            raise changed(f"{'changed' if record else 'deleted'} {title_of(record)}")
+    for key in part.live:
+        if key not in found or not found[key][1]:
+            raise changed("deleted an end of a new relationship")
 
 
 def _require_degrees(part: WriteSet, view: LeaderView) -> None:
@@ -87,7 +92,7 @@ def _require_degrees(part: WriteSet, view: LeaderView) -> None:
         out = view.edges(keys.out_prefix(view.group, vertex), degree + 1)
         into = view.edges(keys.in_prefix(view.group, vertex), degree + 1)
         if len(out) + len(into) != degree:
-            _outdated()
+            raise changed("changed the relationships of a deleted node")
 
 
 def _require_free(part: WriteSet, view: LeaderView) -> None:
@@ -109,7 +114,7 @@ def _delete_edges(part: WriteSet, view: LeaderView) -> tuple[Writes, list[Change
     found = view.newest_each(part.deleted_edges)
     for key in part.deleted_edges:
         if key not in found or not (record := found[key][1]):
-            _outdated()
+            raise changed("deleted a relationship")
         tombstones, change = delete_edge_record(key, record, view)
         writes += tombstones
         changes.append(change)
@@ -140,11 +145,7 @@ def _change_keys(part: WriteSet, view: LeaderView) -> Writes:
         if are_ready and (owner in one.givers if owner else one.taker):
             writes.append((entry, one.taker))
         elif one.taker and is_edge_owner(owner) and owner not in (one.taker, *one.givers):
-            _outdated()  # the statement has seen another owner
+            raise changed("took a unique key")  # the statement has seen another owner
         else:
             writes += evaluate_ownership(one, view).writes
     return writes
-
-
-def _outdated() -> NoReturn:
-    raise Outdated("data that the statement read has changed")

@@ -351,6 +351,10 @@ class WriteSet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=20):
     key_changes: list[ChangeKey] = []
     deleted_edges: list[bytes] = []
     """ENTITY keys of edges that must be live. The leader deletes their records and entries."""
+    live: list[bytes] = []
+    """ENTITY keys of the stored ends of new edges, which must still exist. Below cluster version 11
+    they are in ``unchanged``, because an older server ignores this field.
+    """
 
     @property
     def weight(self) -> int:

@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.types import ID_BYTES, Timestamp
+from cluster_core.graph.evaluation.node_usage import NodeUsage
 from cluster_core.graph.indexes.definitions import value_key
 from cluster_core.graph.model.records import EDGE, record_kind, record_labels, record_properties
 from cluster_core.storage import keys
@@ -55,10 +56,11 @@ class PredicateRead(msgspec.Struct, array_like=True, frozen=True):
         if self.labels and not self.admits(self.kind, record_labels(record)):
             return False
         properties = record_properties(record, self.ranges) if self.ranges else {}
-        return all(
-            _is_within(value_key(properties.get(name)), ranges)
-            for name, ranges in self.ranges.items()
-        )
+        return all(self.allows(name, value_key(properties.get(name))) for name in self.ranges)
+
+    def allows(self, name: str, key: bytes) -> bool:
+        """Return True if a matching entity may have a value with this ``key`` as ``name``."""
+        return name not in self.ranges or _is_within(key, self.ranges[name])
 
 
 def _is_within(key: bytes, ranges: Ranges) -> bool:
@@ -71,13 +73,15 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
 
     In a transaction it is the first part of its partition. ``entries`` are user keys of entities
     and unique keys. ``lists`` are adjacency key prefixes: a vertex, optionally with a label, or
-    with a label and a neighbour. ``sieves`` are predicate reads.
+    with a label and a neighbour. ``sieves`` are predicate reads. ``usage`` narrows the reads
+    of nodes to some labels and properties (``node_usage.py``).
     """
 
     since: Timestamp
     entries: list[bytes] = []
     lists: list[bytes] = []
     sieves: list[PredicateRead] = []
+    usage: NodeUsage | None = None
 
     def __post_init__(self) -> None:
         """Validate a read set from a peer. An error here surfaces as a decoding error."""
@@ -116,13 +120,18 @@ class ReadSetMatcher:
     ) -> bool:
         """Apply :meth:`is_touched` to ``writes``."""
         if not self.read_set.sieves:
-            return self.has_any_key(writes)
+            return self.has_any_key(writes, before)
         return any(self.is_touched(user_key, value, before) for user_key, value in writes)
 
-    def has_any_key(self, writes: Sequence[tuple[bytes, bytes]]) -> bool:
+    def has_any_key(
+        self, writes: Sequence[tuple[bytes, bytes]], before: Callable[[bytes], bytes]
+    ) -> bool:
         """Return True if ``writes`` touch an entry or a list. Set operations usually decide."""
-        if self._entries and not self._entries.isdisjoint(map(_key_of, writes)):
-            return True
+        entries = self._entries
+        if entries and not entries.isdisjoint(map(_key_of, writes)):
+            read = (write for write in writes if write[0] in entries)
+            if any(self.is_touched(key, value, before) for key, value in read):
+                return True
         if not self._lists or self._vertices.isdisjoint(map(_vertex_prefix, map(_key_of, writes))):
             return False
         return any(key[2] in _ADJACENCY and self._is_listed(key) for key, _ in writes)
@@ -134,11 +143,18 @@ class ReadSetMatcher:
         """
         if user_key[2] in _ADJACENCY:
             return self._is_listed(user_key)
-        if user_key in self._entries:
-            return True
-        if not self.read_set.sieves or not keys.is_entity(user_key):
+        is_entry, usage = user_key in self._entries, self.read_set.usage
+        if not keys.is_entity(user_key) or (is_entry and usage is None):
+            return is_entry
+        if not (is_entry or self.read_set.sieves):
             return False
-        return self._matches_predicate(value) or self._matches_predicate(before(user_key))
+        matches = self._matches(value)
+        if usage is None and any(matches):
+            return True
+        replaced = before(user_key)
+        if matches != self._matches(replaced):  # a widened read has labels that are not used
+            return True
+        return usage is not None and (is_entry or any(matches)) and usage.differs(replaced, value)
 
     def _is_listed(self, user_key: bytes) -> bool:
         lists = self._lists
@@ -148,5 +164,5 @@ class ReadSetMatcher:
             or user_key[:-ID_BYTES] in lists
         )
 
-    def _matches_predicate(self, record: bytes) -> bool:
-        return any(sieve.passes(record) for sieve in self.read_set.sieves)
+    def _matches(self, record: bytes) -> list[bool]:
+        return [sieve.passes(record) for sieve in self.read_set.sieves]

@@ -96,6 +96,8 @@ class WriteSetBuilder:
         partitions: Partitions,
         entities_max: int = ENTITIES_MAX,
         edge_indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
+        *,
+        has_live_ends: bool = False,
     ) -> None:
         self.write_sets: Final[list[tuple[Partition, WriteSet]]] = []
         """Complete once :meth:`finish` is exhausted."""
@@ -103,6 +105,7 @@ class WriteSetBuilder:
         self._indexes = indexes
         self._unique_indexes = unique_indexes
         self._edge_indexes = edge_indexes
+        self._ends_of = attrgetter("live" if has_live_ends else "unchanged")
         self._partitions = partitions
         self._entities_max = min(entities_max, ENTITIES_MAX)
         self._open: dict[Partition, _Open] = {}
@@ -139,7 +142,7 @@ class WriteSetBuilder:
                 (source, target, between_lock(label, edge.source, edge.target))
             )
             if (key := opened.entities + source) not in self._created:
-                into.unchanged.append(key)
+                self._ends_of(into).append(key)
 
             opened = self._make_room(far)
             into = opened.write_set
@@ -147,7 +150,7 @@ class WriteSetBuilder:
             into.exclusive_locks.append(name)
             into.shared_locks.extend((source, target))
             if (key := opened.entities + target) not in self._created:
-                into.unchanged.append(key)
+                self._ends_of(into).append(key)
             if label in self._edge_indexes:
                 self._move(edge_owner(name, source), [], self._keys_of_edge(edge))
 

@@ -1,1 +1,1 @@
-"""Write intents, locks and advisory locks of the undecided transactions in a partition."""
+"""Write intents, locks and claims of the undecided transactions in a partition."""

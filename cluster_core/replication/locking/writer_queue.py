@@ -1,8 +1,8 @@
 """Writer queue: advisory locks that let the writers of an entity take turns.
 
-Optimistic transactions that update one entity would all conflict but one. A transaction therefore
-locks the entities that it has changed at their leader, first come, first served, and reads them
-again if it had to wait (``coordinator/statements/execution/write_locks.py``).
+Servers of release 0.5 know no claims (``claim_table.py``). Below cluster version 11, a transaction
+therefore locks the entities that it has changed here, first come, first served, and reads them
+again if it had to wait.
 
 The locks are only in the leader's memory, and block nothing but other requests for them. Every
 commit still validates its reads, so a lost or expired lock costs at most a conflict. A lock ends

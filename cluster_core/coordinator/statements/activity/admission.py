@@ -1,11 +1,14 @@
 """Admission control for Cypher statements and open transactions on one server.
 
 An administrator's commands have slots of their own, so that whoever holds all the others can still
-be listed, terminated and suspended.
+be listed, terminated and suspended. So have the statements that wait for a lock, which would
+otherwise keep out reads, and the commit that they wait for.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
@@ -26,6 +29,7 @@ class Admission:
         opened = partial(Slots, "open_transactions_max", limits.open_transactions_max)
         self.statements: Final = running("statements", "in flight", shortages)
         self.transactions: Final = opened("transactions", "open", shortages)
+        self._waiters = opened("waiting statements", "queued for locks", shortages)
         self._commands = running("administration commands", "in flight", shortages)
         self._system_transactions = opened("administration transactions", "open", shortages)
 
@@ -33,6 +37,23 @@ class Admission:
         """Hold a slot during a block, and make ``activity`` the owner of what that reserves."""
         is_command = activity.is_administration
         return _Admitted(self._commands if is_command else self.statements, activity)
+
+    @contextmanager
+    def waiting(self, activity: Activity) -> Iterator[None]:
+        """Within :meth:`statement`, exchange its slot for that of a waiter during a block."""
+        admitted, tenant = activity.outermost, activity.tenant
+        slots = self._commands if admitted.is_administration else self.statements
+        if not admitted.lock_waits:
+            self._waiters.acquire(tenant)
+            slots.release(tenant)
+        admitted.lock_waits += 1
+        try:
+            yield
+        finally:
+            admitted.lock_waits -= 1
+            if not admitted.lock_waits:
+                slots.keep(tenant)
+                self._waiters.release(tenant)
 
     def transaction_slots(self, client: ClientInfo, database: str) -> Slots:
         is_administration = client.is_admin and database == SYSTEM_DATABASE

@@ -46,6 +46,7 @@ from cluster_core.errors import (
     TerminatedByShutdown,
 )
 from cluster_core.files.locations import URL_CHARACTERS_MAX, name_of
+from cluster_core.txn.claims.claimant import Claimant
 
 if TYPE_CHECKING:  # the engine loads numpy, which a server imports only when it needs it
     from cluster_core.cypher.statements import Statement
@@ -152,6 +153,10 @@ class Activity:
     """The privileges that its statements have needed."""
     usage: Usage | None = None
     """The counters of its latest statement."""
+    claimant: Claimant | None = None
+    """Its claims, once it has asked for any."""
+    lock_waits = 0
+    """The number of its own and its batches' requests for claims that are under way."""
 
     def __init__(
         self, registry: ActivityRegistry, client: ClientInfo, database: str, outer: Activity | None
@@ -173,6 +178,10 @@ class Activity:
     @property
     def id(self) -> str:
         return f"{self.database}-transaction-{self.number}"
+
+    @property
+    def outermost(self) -> Activity:
+        return self._outer or self
 
     def owner(self) -> Owner:
         return Owner(self.tenant, self.preempt)

@@ -49,6 +49,7 @@ from cluster_core.errors import (
     RetryError,
     Terminated,
 )
+from cluster_core.graph.evaluation.node_usage import NodeUsage
 from cluster_core.graph.requests.fingerprints import request_name
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.scatter_gather import CHUNK
@@ -72,6 +73,7 @@ class Batches:
         self._in_doubt = 0
         """Commits that were sent, and whose outcome could not be learned."""
         self._latest: Timestamp = 0
+        self._node_usage: NodeUsage | None = None
         snapshot_reader = context.snapshot_reader(track_reads=False, lasting=True)
         snapshot_reader.begin(in_ms(timeout_ms))
         self._store = SnapshotStore(context, snapshot_reader, context.lazy_origin(), self._start)
@@ -79,6 +81,7 @@ class Batches:
         activity.on_terminate = self._terminate_batches
 
     async def run(self, statement: Statement) -> CypherResult:
+        self._node_usage = statement.program.node_usage
         try:
             async with self._activity.in_time(self._store.snapshot_reader.deadline):
                 result = await run_once(self._context, statement, self._store)
@@ -139,6 +142,7 @@ class Batches:
 
         async def whole(store: SnapshotStore) -> Any:
             store.snapshot_reader.usage = usage
+            store.use(self._node_usage)
             usage.attempts += next(runs) > 0
             return await work(store), await store.finish()
 
@@ -160,9 +164,10 @@ class Batches:
         self, batch: Activity, work: Callable[[SnapshotStore], Awaitable[Any]], retry_until: float
     ) -> Any:
         """Run a batch, and again after a transient error that has certainly rolled it back."""
-        make_store, end = partial(writable, self._context), partial(self._end_batch, batch)
+        make_store = partial(writable, self._context)
         while True:
             attempts = RetryLoop(self._context, in_ms(self._timeout_ms), batch)
+            end = partial(self._end_batch, attempts)
             try:
                 return await attempts.until_done(make_store, work, end)
             except RetryError:
@@ -171,13 +176,14 @@ class Batches:
             await asyncio.sleep(RETRY_DELAY_S)
 
     async def _end_batch(
-        self, batch: Activity, store: SnapshotStore, done: Any, item: TransactionItem | None
+        self, attempts: RetryLoop, store: SnapshotStore, done: Any, item: TransactionItem | None
     ) -> Any:
         output, counters = done
         timestamp = store.snapshot_reader.timestamp
         if item is not None:
             deadline = in_ms(max(self._timeout_ms, self._context.limits.timeout_ms))
-            timestamp = await _commit(self._context, batch, store, item, deadline)
+            commit = RetryLoop(self._context, deadline, attempts.activity, attempts.locks)
+            timestamp = await _commit(self._context, commit, store, item)
             self._has_written = True
         self._activity.committed_batches += 1
         self._activity.committed_changes += len(store.changes.touched)
@@ -188,11 +194,7 @@ class Batches:
 
 
 async def _commit(
-    context: StatementContext,
-    batch: Activity,
-    store: SnapshotStore,
-    item: TransactionItem,
-    deadline: float,
+    context: StatementContext, attempts: RetryLoop, store: SnapshotStore, item: TransactionItem
 ) -> Timestamp:
     """Commit one batch, with the retries that its client cannot make.
 
@@ -205,7 +207,7 @@ async def _commit(
     name = request_name(_PRINCIPAL, key.hex())
     keyed: TransactionItem | None
     keyed = TransactionItem(item.partition, [], name, key, answer=b"committed")
-    attempts = RetryLoop(context, deadline, batch)
+    batch, deadline = attempts.activity, attempts.deadline
     while True:
         try:
             return (await attempts.commit(store, item, keyed)).timestamp

@@ -21,8 +21,10 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity
 from cluster_core.coordinator.statements.activity.reports import StatementReports
+from cluster_core.coordinator.statements.execution.contention import Contention
 from cluster_core.coordinator.statements.execution.speculation import SCANNED_MAX, Speculation
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.reads.statistics import Sampler
@@ -34,6 +36,7 @@ from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint
 from cluster_core.scan.results import ServedConsistency
 from cluster_core.txn.advisory_locks import AdvisoryLocks
+from cluster_core.txn.claims.claimant import Claimants
 from cluster_core.txn.validation_round import ValidationRounds
 
 __all__ = ["StatementContext"]
@@ -57,12 +60,15 @@ class StatementContext:
     searches: SearchIndexes
     governor: ResourceGovernor
     validation: ValidationRounds
+    claimants: Claimants
     advisory_locks: AdvisoryLocks
+    admission: Admission
     database: str
     named_graphs: NamedGraphs
     feed: Feed
     reports: StatementReports
     speculation: Speculation = field(default_factory=Speculation)
+    contention: Contention = field(default_factory=Contention)
 
     def snapshot_reader(
         self,

@@ -1,9 +1,14 @@
-"""Optimistic retry loop: runs a statement, commits it, and runs it again after a conflict."""
+"""Optimistic retry loop: runs a statement, commits it, and runs it again after a conflict.
+
+Claims bound the number of attempts (``write_locks.py``).
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from math import inf
+from random import Random
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
@@ -15,7 +20,7 @@ from cluster_core.common.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
+from cluster_core.coordinator.statements.execution.write_locks import ATTEMPTS_MAX, WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import as_operations, commit_item
 from cluster_core.coordinator.statements.results import (
     decode_stored_result,
@@ -44,11 +49,13 @@ from cluster_core.errors import (
     RetryError,
     Terminated,
 )
+from cluster_core.graph.evaluation.conflict_causes import changed
 from cluster_core.graph.requests.operations import TransactionResult
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.scatter_gather import CHUNK
 from cluster_core.txn.atomic import UNLOCKED_ATTEMPTS
+from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.items import StoredResponse, TransactionItem
 from cluster_core.txn.segmentation import needs_segments, segmented
 
@@ -67,20 +74,30 @@ T = TypeVar("T")
 U = TypeVar("U")
 
 PAUSE_S: Final = 0.002
-"""The longest backoff after the first conflict. It doubles with each further conflict."""
 PAUSE_S_MAX: Final = 0.05
-"""A backoff much longer than an attempt would let newly arrived statements starve this one."""
+"""The bounds of the backoff after a failure that claims do not prevent, such as a new index."""
 CACHED_ATTEMPTS: Final = 3
 """After so many failed validations in a row, one attempt reads the store. The cache's read set may
 be the wider one, and must not starve a statement whose own reads stay valid.
 """
 
 
-def conflict(cause: KotobaError | None = None) -> Conflict:
-    """Return the client's error for a failed validation. It names a limit that was the cause."""
-    if isinstance(cause, Outdated) and "limit" in cause.extra:
-        return Conflict(cause.detail, **cause.extra)
-    return Conflict("a concurrent transaction changed data that this one had read; try again")
+def conflict(cause: KotobaError | None = None, *, was_passed: bool = False) -> Conflict:
+    """Return the client's error for a failed validation: what changed, and what to do."""
+    extra = cause.extra if isinstance(cause, Outdated) else {}
+    if cause is not None and "limit" in extra:
+        return Conflict(cause.detail, limit=extra["limit"], name=extra["name"])
+    detail = "a concurrent transaction changed data that this one had read"
+    if "cause" in extra:
+        detail += f": it {extra['cause']}"
+    if was_passed:
+        advice = (
+            "That transaction could not wait for this one's locks any longer. Keep transactions "
+            "short, use smaller batches, or set the server's lock_waits to hold"
+        )
+    else:
+        advice = "Lock a node before you read it, or read and write in one statement"
+    return Conflict(f"{detail}; try again. {advice}.")
 
 
 async def prepare_statement(
@@ -112,9 +129,11 @@ async def run_once(
 async def execute(
     context: StatementContext, statement: Statement, store: SnapshotStore, *, stream: bool = False
 ) -> Table:
+    random = Random(statement.seed) if statement.seed else context.random
     functions = FunctionContext(
-        statement.now_ms, context.random, store.digest_of, statement.integer_ids, context.database
+        statement.now_ms, random, store.digest_of, statement.integer_ids, context.database
     )
+    store.use(statement.program.node_usage)
     table: Table | None = None
     usage = store.snapshot_reader.usage = None if store.activity is None else store.activity.usage
     if usage is not None:
@@ -176,18 +195,23 @@ async def result_of(
 
 
 class RetryLoop:
-    """The attempts of one transaction, with backoff, until ``deadline``."""
+    """The attempts of one transaction until ``deadline``. It may already have ``locks``."""
 
-    def __init__(self, context: StatementContext, deadline: float, activity: Activity) -> None:
+    def __init__(
+        self,
+        context: StatementContext,
+        deadline: float,
+        activity: Activity,
+        locks: WriteLocks | None = None,
+    ) -> None:
         self._context = context
         self.cluster_version = context.router.cluster_version
         self.activity: Final = activity
         self.deadline = deadline
-        self._locks = WriteLocks(context, activity.number)
+        self.locks: Final = locks or WriteLocks(context, activity)
         self._pause_s = PAUSE_S
-        self._conflict: Conflict | None = None
-        self._outdated = 0
-        """The number of commits that failed validation."""
+        self.cause: KotobaError | None = None
+        """The error of the latest attempt that has conflicted."""
         self._is_in_doubt = False
         """True if a commit under an Idempotency-Key got no response and may still take effect."""
 
@@ -213,22 +237,16 @@ class RetryLoop:
                     if done is None:
                         continue
                     try:
-                        outcome = await end(store, *done)
+                        return await end(store, *done)
                     except RequestError as error:
-                        self._locks.release()
-                        if _may_be_stale(error, store):
-                            continue
-                        if not isinstance(error, Outdated | NameTaken):
+                        if isinstance(error, Outdated | NameTaken):
+                            await self.prepare_retry(store, error)
+                        elif not _may_be_stale(error, store):
                             raise
-                        await self.pause(error)
-                    else:
-                        if done[1] is not None:
-                            self._locks.committed()
-                        return outcome
         except RetryError as error:
             raise self.client_error(error) from None
         finally:
-            self._locks.release()
+            self.locks.release()
 
     def client_error(self, error: RetryError) -> KotobaError:
         """Return the error for the client, which is OutcomeUnknown if an earlier attempt is in
@@ -240,14 +258,14 @@ class RetryLoop:
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
     ) -> tuple[T, TransactionItem | None] | None:
         store.snapshot_reader.begin(self.deadline)
-        store.snapshot_reader.oldest = self._locks.newest
-        store.may_cache_prefix = self._outdated % (CACHED_ATTEMPTS + 1) < CACHED_ATTEMPTS
+        store.snapshot_reader.oldest = self.locks.floor
+        store.may_cache_prefix = self.locks.failures % (CACHED_ATTEMPTS + 1) < CACHED_ATTEMPTS
         snapshot_due = in_ms(self._context.limits.timeout_ms)
         store.report_to(self.activity)
         try:
             async with self.activity.in_time(self.deadline):
                 outcome = await work(store)
-                if store.changes.touched and not await self._queue(store):
+                if (store.changes.touched or store.changes.locked) and not await self._lock(store):
                     return None
                 item = await commit_item(self._context, store)
         except ReadAgain as again:
@@ -261,13 +279,13 @@ class RetryLoop:
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:
-            if self._conflict is not None:
-                raise self._conflict from None
+            if self.cause is not None:
+                raise self.conflict() from None
             # A schema command takes effect as it runs. Its store has no read tracker.
             if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
-        except Terminated:
+        except (Terminated, Conflict):
             raise
         except KotobaError:
             if await store.snapshot_reader.stands():
@@ -277,26 +295,34 @@ class RetryLoop:
                 return outcome, item
         return None
 
-    async def _queue(self, store: SnapshotStore) -> bool:
-        """Wait behind the other writers of the changed entities. Return False if one has written.
+    def conflict(self) -> Conflict:
+        return conflict(self.cause, was_passed=self.locks.was_passed)
 
-        A first attempt by key locks only hot ones. Concurrent searches often find the same entity,
-        such as the next job of a queue, however old it is.
-        """
-        tracker = store.snapshot_reader.read_tracker
-        is_contended = self._conflict is not None or (tracker is not None and tracker.has_searched)
-        if await self._locks.take(store, self.deadline, only_hot=not is_contended):
+    async def _lock(self, store: SnapshotStore) -> bool:
+        """Take the locks of an attempt. If it is stale, prepare the next and return False."""
+        if await self.locks.before_commit(store, self.deadline):
             return True
-        self._conflict = conflict()
+        self.cause = Outdated("data that the statement has locked has changed")
+        await self.locks.after_failure(store, self.deadline)
         return False
 
-    async def pause(self, cause: KotobaError) -> None:
-        """Back off after a conflict. Raises Conflict if there is no time for another attempt."""
-        self._conflict = conflict(cause)
+    async def prepare_retry(self, store: SnapshotStore, cause: KotobaError) -> None:
+        """Claim what the attempt on ``store`` has lacked, or else back off. Raises Conflict if
+        there is no time for another one."""
+        is_speculative = store.snapshot_reader.is_speculative
+        if not is_speculative:
+            self.cause = cause
+        if isinstance(cause, Outdated) and not cause.has_other_indexes:
+            if not self._context.router.may_try_again(self.deadline):
+                raise conflict(cause, was_passed=self.locks.was_passed)
+            async with self.activity.in_time(inf):
+                await self.locks.after_failure(store, self.deadline)
+            if is_speculative or (self.locks.owner and self.locks.failures < ATTEMPTS_MAX):
+                return
         await asyncio.sleep(self._context.random.uniform(0, self._pause_s))
         self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
         if not self._context.router.may_try_again(self.deadline):
-            raise self._conflict
+            raise self.conflict()
 
     async def commit(
         self,
@@ -309,25 +335,16 @@ class RetryLoop:
         """
         read_tracker = store.snapshot_reader.read_tracker
         assert read_tracker is not None
-        limits, since = self._context.limits, store.snapshot_reader.timestamp
         has_long_lists = False
         while True:
-            sent = _under_key(item, keyed)
-            if item is not None:
-                changes = len(store.changes.touched) if item.write_sets else 0
-                sent = replace(sent, read_set=read_tracker.read_set(since, changes))
-            if sent.write_sets and (has_long_lists or needs_segments(sent, limits)):
-                sent = segmented(sent, limits)
-            elif self._outdated < UNLOCKED_ATTEMPTS and self.cluster_version() >= VALIDATION_ROUNDS:
-                sent = sent.with_unlocked_reads()
+            sent = self._completed(store, item, keyed, in_segments=has_long_lists)
             self.activity.begin_commit()
             try:
-                return await self._context.writes.statement(sent, self.deadline)
+                result = await self._context.writes.statement(sent, self.deadline)
             except RetryError:
                 self.activity.is_committing = self._is_in_doubt
                 raise
             except RequestError as error:
-                self._outdated += isinstance(error, Outdated)
                 self._is_in_doubt, error.is_in_doubt = self._is_in_doubt or error.is_in_doubt, False
                 self.activity.is_committing = self._is_in_doubt
                 error.extra.pop("index", None)  # refers to an operation that the client never saw
@@ -335,6 +352,9 @@ class RetryLoop:
                     name_duplicate(error, store.changes.touched.values())
                 if not isinstance(error, Outdated):
                     raise
+                if is_blocked(error):
+                    await self._wait_for_claims(store, error)
+                    continue
                 has_long_lists = error.needs_wider_reads
                 if error.has_other_indexes:
                     if not store.snapshot_reader.is_lasting and any(store.cids.unread_deletions()):
@@ -344,6 +364,44 @@ class RetryLoop:
                         raise
                 elif not (has_long_lists and (sent.write_sets or read_tracker.widen())):
                     raise
+            else:
+                if item is not None and not isinstance(result, StoredResponse):
+                    self.locks.committed(sent, result.timestamp)
+                return result
+
+    def _completed(
+        self,
+        store: SnapshotStore,
+        item: TransactionItem | None,
+        keyed: TransactionItem | None,
+        *,
+        in_segments: bool,
+    ) -> TransactionItem:
+        """Return what to send for ``item``: with its key, its read set and its claims."""
+        sent, reader = _under_key(item, keyed), store.snapshot_reader
+        if item is None:
+            return sent
+        assert reader.read_tracker is not None
+        if item.write_sets:
+            changes, usage = len(store.changes.touched), store.node_usage
+        else:  # operations do not say which versions they assume
+            changes, usage = 0, None
+        read_set = reader.read_tracker.read_set(reader.timestamp, changes, usage)
+        sent, limits = (
+            replace(sent, read_set=read_set, owner=self.locks.owner),
+            self._context.limits,
+        )
+        if sent.write_sets and (in_segments or needs_segments(sent, limits)):
+            return segmented(sent, limits)
+        if self.locks.failures < UNLOCKED_ATTEMPTS and self.cluster_version() >= VALIDATION_ROUNDS:
+            return sent.with_unlocked_reads()
+        return sent
+
+    async def _wait_for_claims(self, store: SnapshotStore, error: Outdated) -> None:
+        """Wait for the transactions that have blocked a commit. Raises Outdated if it is stale."""
+        async with self.activity.in_time(inf):
+            if not await self.locks.unblock(store, error, self.deadline):
+                raise changed("held a lock on data that this one changes, and has committed")
 
 
 def _may_be_stale(error: RequestError, store: SnapshotStore) -> bool:

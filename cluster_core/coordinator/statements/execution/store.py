@@ -31,6 +31,7 @@ from cluster_core.common.statement_statistics import StatementStatistics
 from cluster_core.common.statement_usage import Usage
 from cluster_core.common.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import Digest, EntityId, id_of, name_of
+from cluster_core.common.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
 from cluster_core.coordinator.statements.execution.context import StatementContext
@@ -81,6 +82,7 @@ from cluster_core.cypher.store import (
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.files.files import CsvChunk, CsvFormat
+from cluster_core.graph.evaluation.node_usage import NodeUsage, union
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import properties_work
@@ -149,6 +151,8 @@ class SnapshotStore:
         self.activity: Activity | None = None
         self.is_repeatable = True
         """False once the current statement has read a file or created an index."""
+        self.has_side_effects = False
+        """True once it has changed something other than the graph, and so must not run again."""
         self.may_cache_prefix = True
         self.cache_wait_s_max = math.inf
         """Limits how long a high cost makes :meth:`columns` wait."""
@@ -200,6 +204,19 @@ class SnapshotStore:
             self._cids = CidAssigner(self.changes, self._origin, limits, partitions)
         return self._cids
 
+    def use(self, usage: NodeUsage | None) -> None:
+        """Record what a statement on this store reads of nodes."""
+        if (tracker := self.snapshot_reader.read_tracker) is not None:
+            tracker.use(usage)
+
+    @property
+    def node_usage(self) -> NodeUsage | None:
+        """What the transaction depends on in the nodes that it has only read."""
+        tracker = self.snapshot_reader.read_tracker
+        if tracker is None or self._context.router.cluster_version() < CLAIMS:
+            return None
+        return union(tracker.usage, self.changes.assigned)
+
     @property
     def scanned(self) -> int:
         return self._scanned_before + self.snapshot_reader.scanned
@@ -228,9 +245,13 @@ class SnapshotStore:
         return self._context.csv_files.read_text(url)
 
     async def write_file(self, name: str, chunks: AsyncIterable[str]) -> None:
-        self._begin_unrepeatable()
+        self._begin_side_effect()
         nonce = self._context.random.randbytes(8).hex()
         await self._context.csv_files.write(name, chunks, nonce)
+
+    def _begin_side_effect(self) -> None:
+        self._begin_unrepeatable()
+        self.has_side_effects = True
 
     def _begin_unrepeatable(self) -> None:
         """Precede a step that would have another outcome the second time. Raises ReadAgain."""
@@ -449,6 +470,9 @@ class SnapshotStore:
     ) -> None:
         self.changes.set_labels(node, add, remove)
 
+    def lock(self, element: Element, *, is_shared: bool) -> None:
+        self.changes.lock(element, is_shared=is_shared)
+
     async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
         if self._deletion is None:
             self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
@@ -474,6 +498,8 @@ class SnapshotStore:
         snapshot_reader = self._context.snapshot_reader(track_reads=True, lasting=True)
         snapshot_reader.begin(self.snapshot_reader.deadline)
         snapshot_reader.usage = self.snapshot_reader.usage
+        assert snapshot_reader.read_tracker is not None
+        snapshot_reader.read_tracker.use(None)
         self._scanned_before = self.scanned
         if self._graph_catalog is not None:
             self._graph_catalog.cache.clear()
@@ -592,7 +618,7 @@ class SnapshotStore:
     async def create_index(self, index: Index) -> Index | None:
         if self.activity is None:
             raise InvalidRequest("the creation of an index cannot be replayed")
-        self._begin_unrepeatable()
+        self._begin_side_effect()
         existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
         if existing is None:
             self._counters.add_lasting(
@@ -601,7 +627,7 @@ class SnapshotStore:
         return existing
 
     async def drop_index(self, index: Index) -> bool:
-        self._begin_unrepeatable()
+        self._begin_side_effect()
         was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
         if was_there:
             self._counters.add_lasting(
@@ -669,6 +695,8 @@ class SnapshotStore:
             elif id(element) not in copies:
                 copies[id(element)] = element_of(self.cids.record_of(element))
                 time_slice.work += properties_work(element.properties) - 1
+                if type(element) is Node and not is_new(element):
+                    self.use(None)
             time_slice.work += PAGE_MAX // CREATIONS_PER_TURN if is_new(element) else 1
             if time_slice.is_used_up:
                 await time_slice.yield_now()

@@ -2,8 +2,9 @@
 
 The statements see one snapshot and their own writes, and the commit works like that of a single
 statement. If the read set is outdated by then, a small transaction is *replayed* on a new snapshot
-(``history.py``). So it is, before a statement responds, if that statement has changed an entity
-that another transaction has written since (``write_locks.py``).
+(``history.py``). So it is, before a statement responds, if the statement's claims show that the
+snapshot is stale (``write_locks.py``). If that replay fails, the transaction keeps its snapshot,
+since it may yet end without changes.
 
 A first statement that writes may run on a closed snapshot (``speculation.py``). If another follows,
 the transaction moves to a strong snapshot, and validates its reads again to keep their results.
@@ -29,13 +30,13 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.statement_usage import Usage
 from cluster_core.common.tenants import Tenant
 from cluster_core.common.types import GroupId, Timestamp, group_of
-from cluster_core.common.versions import VALIDATION_ROUNDS
+from cluster_core.common.versions import CLAIMS
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.batches import Batches
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.graph_catalog import undo_additions
-from cluster_core.coordinator.statements.execution.history import History
+from cluster_core.coordinator.statements.execution.history import History, ReplayDiffers
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.coordinator.statements.execution.retry import (
     RetryLoop,
@@ -49,7 +50,7 @@ from cluster_core.coordinator.statements.execution.streaming import (
     SuspendedStatement,
     run_streaming,
 )
-from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
+from cluster_core.coordinator.statements.execution.write_locks import ATTEMPTS_MAX, WriteLocks
 from cluster_core.coordinator.statements.execution.write_sets import commit_item
 from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import CypherResult, Effects, Statement
@@ -60,6 +61,7 @@ from cluster_core.errors import (
     KotobaError,
     NameTaken,
     Outdated,
+    Overloaded,
     Terminated,
     TooLarge,
 )
@@ -69,8 +71,9 @@ from cluster_core.txn.items import TransactionItem
 
 __all__ = ["OpenTransaction"]
 
-RERUNS_MAX: Final = 8
-"""A statement that changes other entities in each run goes on without their locks after so many."""
+FINGERPRINTS_MAX: Final = 32
+"""A conflict marks so many of the transaction's statements as contended."""
+SEED_BYTES: Final = 32
 COMMIT: Final = "COMMIT"
 """The fingerprint of the commits of transactions that have written, in the statement statistics."""
 
@@ -111,6 +114,8 @@ class OpenTransaction:
         self._eager_constraints = eager_constraints
         self._store: SnapshotStore | None = self._new_store()
         """None once the transaction has ended."""
+        self._account = self._store.account  # a running statement uses it even after a rollback
+        self._fingerprints: dict[str, None] = {}
         self._history = None if read_only else History()
         """None if a replay is not possible."""
         self._speculated: str | None = None
@@ -130,17 +135,15 @@ class OpenTransaction:
         self._activity = context.activity.local.begin(client, context.database)
         self._store.report_to(self._activity)
         self._activity.on_terminate = self.rollback
-        self._locks = WriteLocks(context, self._activity.number)
+        self._locks = WriteLocks(context, self._activity)
 
     def _new_store(self) -> SnapshotStore:
         reader = self._context.snapshot_reader(
             self._freshness, track_reads=not self._is_read_only, lasting=True
         )
-        store = SnapshotStore(
+        return SnapshotStore(
             self._context, reader, self._origin, eager_constraints=self._eager_constraints
         )
-        self._account = store.account  # a running statement uses it even after a rollback
-        return store
 
     @property
     def id(self) -> str:
@@ -170,6 +173,10 @@ class OpenTransaction:
                 return await self._run_batches(prepared, store)
             while self._suspended and prepared.program.access != "read":
                 await self._suspended[0].buffer()
+            if not self._is_read_only:
+                prepared = prepared._replace(seed=self._context.random.randbytes(SEED_BYTES))
+                if len(self._fingerprints) < FINGERPRINTS_MAX:
+                    self._fingerprints[prepared.program.fingerprint] = None
             result, store = await self._execute(prepared, store, is_first=is_first)
             if self._activity.client.wants_notifications:
                 has_changes = bool(store.changes.touched)
@@ -193,59 +200,86 @@ class OpenTransaction:
     ) -> tuple[CypherResult, SnapshotStore]:
         """Return the result, and the store that has it."""
         store.snapshot_reader.begin(self._step())
-        store.is_repeatable = True
+        store.is_repeatable, store.has_side_effects = True, False
+        self._locks.begin_statement()
         timed = self._activity.begin_statement(statement).timed
         try:
             with self._admission.statement(self._activity):
                 async with self._activity.in_time(store.snapshot_reader.deadline):
-                    if self._speculated is not None:
-                        store = await timed(self._refresh(store, self._speculated))
-                    if statement.program.access == "write":
-                        result, store = await timed(
-                            self._write(statement, store, is_first=is_first)
-                        )
-                    elif self._streams:
-                        result = await timed(
-                            run_streaming(self._context, self._admission, statement, store)
-                        )
-                    else:
-                        result = await timed(run_once(self._context, statement, store))
+                    result, store = await timed(self._run(statement, store, is_first=is_first))
         except BaseException as error:
             self._activity.end_statement(statement, error)
             raise
+        self._locks.end_statement()
         if result.rest is None:
             self._activity.end_statement(statement, None)
         return result, store
 
-    # Statements that write.
-
-    async def _write(
+    async def _run(
         self, statement: Statement, store: SnapshotStore, *, is_first: bool
     ) -> tuple[CypherResult, SnapshotStore]:
-        """Run the statement until what it has changed is current.
-
-        A later statement locks only hot entities, or each would add a round trip.
-        """
-        deadline, speculation = store.snapshot_reader.deadline, self._context.speculation
-        if is_first and self._may_speculate(statement, store):
+        """Run the statement until what it has claimed is current."""
+        if self._speculated is not None:
+            store = await self._refresh(store, self._speculated)
+        is_first_write = is_first and statement.program.access == "write"
+        if is_first_write and self._may_speculate(statement, store):
             if (result := await self._speculate(statement, store)) is not None:
                 return result, store
             store = await self._restart(store)
-        result = await run_once(self._context, statement, store)
-        for _ in range(RERUNS_MAX):
-            if self._history is None or not store.is_repeatable:
+        result = await self._run_once(statement, store)
+        for _ in range(2 * ATTEMPTS_MAX):  # lost claims must not keep it from responding
+            if await self._claim(statement, store, result):
                 break
-            if await self._locks.take(store, deadline, only_hot=not is_first):
+            if (renewed := await self._renewed(store)) is None:
                 break
-            store = await self._restart(store)
-            result = await run_once(self._context, statement, store)
-        if is_first:
-            speculation.note_size(statement.text, result.scanned, len(store.changes.touched))
+            store, result = renewed, await self._run_once(statement, renewed)
+        if is_first_write:
+            changes = len(store.changes.touched)
+            self._context.speculation.note_size(statement.text, result.scanned, changes)
         return result, store
+
+    async def _run_once(self, statement: Statement, store: SnapshotStore) -> CypherResult:
+        if self._streams and statement.program.access != "write":
+            return await run_streaming(self._context, self._admission, statement, store)
+        return await run_once(self._context, statement, store)
+
+    # Claims and snapshots.
+
+    async def _claim(
+        self, statement: Statement, store: SnapshotStore, result: CypherResult
+    ) -> bool:
+        """Acquire the claims of a statement that has run. Return False if ``store`` is stale."""
+        if self._is_read_only or not self.is_open:
+            return True
+        deadline = store.snapshot_reader.deadline
+        is_contended = statement.program.fingerprint in self._context.contention
+        if statement.program.access == "write" or store.changes.has_read_locks:
+            is_current = await self._locks.before_response(
+                store, deadline, is_contended=is_contended
+            )
+        elif is_contended and result.rest is None:
+            is_current = await self._locks.after_search(store, deadline)
+        else:
+            return True
+        return is_current or result.rest is not None
+
+    async def _renewed(self, stale: SnapshotStore) -> SnapshotStore | None:
+        """Return a store for another run of the current statement, or None if there is none."""
+        self._require_open()
+        if self._history is None or stale.has_side_effects:
+            return None
+        await self._locks.after_failure(stale, stale.snapshot_reader.deadline)
+        try:
+            return await self._restart(stale)
+        except (ReplayDiffers, Overloaded):
+            if self._context.limits.lock_waits == "hold":
+                raise
+            return None
 
     def _may_speculate(self, statement: Statement, store: SnapshotStore) -> bool:
         return (
-            self._context.router.cluster_version() >= VALIDATION_ROUNDS
+            self._context.router.cluster_version() >= CLAIMS
+            and statement.program.fingerprint not in self._context.contention
             and self._context.speculation.should_try(statement.text)
             and self._context.speculate(store.snapshot_reader)
         )
@@ -264,7 +298,8 @@ class OpenTransaction:
             if not self._eager_constraints:
                 await store.edge_uniqueness().check(store.changes.touched.values())
             read_set = _read_set_of(store)
-            if result.effects != Effects() and not any(reads.sieves for _, reads in read_set):
+            has_searched = any(reads.sieves for _, reads in read_set)
+            if result.effects != Effects() and not (has_searched or store.changes.has_read_locks):
                 if reader.is_speculative:
                     await self._locks.validate(store, read_set, reader.deadline)
                     self._speculated = statement.text
@@ -275,7 +310,7 @@ class OpenTransaction:
         except (KotobaError, ReadAgain) as error:
             is_contended = isinstance(error, Conflict) and error.is_locked
             if isinstance(error, Conflict | Outdated):
-                await self._locks.queue(reader.deadline)
+                await self._locks.after_failure(store, reader.deadline)
         if not is_contended:  # otherwise this run has found the locks to wait for
             self._context.speculation.note_attempt(statement.text, has_succeeded=False)
         return None
@@ -283,17 +318,17 @@ class OpenTransaction:
     async def _refresh(self, store: SnapshotStore, speculated: str) -> SnapshotStore:
         """Leave the closed snapshot, because a further statement must not read stale data.
 
-        If the earlier reads are still current after the strong snapshot, they hold in it too. That
-        spares a replay, which fails for a statement that returns random values.
+        If the earlier reads are still current after the strong snapshot, they hold in it too, which
+        spares a replay. Whole records are compared, because the store keeps them.
         """
         self._speculated = None
         self._context.speculation.note_attempt(speculated, has_succeeded=False)
         read_set = _read_set_of(store)
+        store.snapshot_reader.oldest = self._locks.floor
         await store.snapshot_reader.refresh()
         try:
             await self._context.validation.validate(read_set, store.snapshot_reader.deadline)
         except KotobaError:
-            self._locks.release()
             return await self._restart(store)
         return store
 
@@ -302,12 +337,18 @@ class OpenTransaction:
         self._require_open()
         if self._history is None:
             raise conflict()
-        deadline = outdated.snapshot_reader.deadline
-        outdated.account.close()
-        store = self._store = self._new_store()
-        store.snapshot_reader.oldest = self._locks.newest
+        if self._history.is_empty:  # the replay cannot fail, so make room for it
+            outdated.account.close()
+        deadline, store = outdated.snapshot_reader.deadline, self._new_store()
+        store.snapshot_reader.oldest = self._locks.floor
         store.snapshot_reader.begin(deadline)
-        await self._history.replay(self._context, store)
+        try:
+            await self._history.replay(self._context, store)
+        except BaseException:
+            store.account.close()
+            raise
+        outdated.account.close()
+        self._store, self._account = self._store and store, store.account
         store.snapshot_reader.begin(deadline)
         store.report_to(self._activity)
         return store
@@ -340,6 +381,8 @@ class OpenTransaction:
         steady_s, latest = self._context.reads.steady_s, self._activity.usage
         usage, began_s, has_failed = None, 0.0, True
         try:
+            self._locks.begin_statement()
+            await self._locks.require_held(self._step())
             if not store.changes.touched:
                 return self._read_at(store)
             assert latest is not None
@@ -360,6 +403,7 @@ class OpenTransaction:
 
     async def _prepare_retry(self, error: BaseException) -> None:
         if isinstance(error, Conflict):
+            self._context.contention.note_conflict(self._fingerprints)
             deadline = in_ms(self._context.limits.timeout_ms)
             await undo_additions(self._context.named_graphs, self._activity, deadline)
 
@@ -367,7 +411,7 @@ class OpenTransaction:
         self, store: SnapshotStore, history: History | None, usage: Usage
     ) -> Timestamp:
         usage.attempts = 1
-        attempts = RetryLoop(self._context, self._step(), self._activity)
+        attempts = RetryLoop(self._context, self._step(), self._activity, self._locks)
         store.snapshot_reader.begin(attempts.deadline)  # a write set may look up unique keys
         if self._speculated is not None:
             self._context.speculation.note_attempt(self._speculated, has_succeeded=True)
@@ -375,22 +419,23 @@ class OpenTransaction:
         async def end(store: SnapshotStore, _: None, item: TransactionItem | None) -> Timestamp:
             if item is None:
                 return self._read_at(store)
-            timestamp = (await attempts.commit(store, item)).timestamp
-            self._locks.committed()
-            return timestamp
+            return (await attempts.commit(store, item)).timestamp
 
         with self._admission.statement(self._activity):
-            try:
-                with store.account:
+            with store.account:
+                try:
                     return await end(store, None, await commit_item(self._context, store))
-            except (Outdated, NameTaken) as error:
-                if history is None or isinstance(error, NameTaken):
-                    raise conflict(error) from None
-                self._locks.release()
-                await attempts.pause(error)
-            return await attempts.until_done(
-                partial(self._replay_store, usage), partial(history.replay, self._context), end
-            )
+                except (Outdated, NameTaken) as error:
+                    if history is None or isinstance(error, NameTaken):
+                        raise conflict(error, was_passed=self._locks.was_passed) from None
+                    failure = conflict(error, was_passed=self._locks.was_passed)
+                    await attempts.prepare_retry(store, error)
+            try:
+                return await attempts.until_done(
+                    partial(self._replay_store, usage), partial(history.replay, self._context), end
+                )
+            except ReplayDiffers:
+                raise failure from None
 
     def _read_at(self, store: SnapshotStore) -> Timestamp:
         return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest

@@ -1,145 +1,273 @@
-"""Write locks: a small transaction queues behind the other writers of the entities that it changes.
+"""Write locks: decides what a Cypher transaction claims (``txn/claims/``), and when.
 
-Which entities a statement changes is known only once it has run. So it runs, takes their advisory
-locks (``replication/locking/writer_queue.py``), and runs again on a new snapshot if one of them has
-been written since. The client sees only the last run, which no other queued writer can outdate
-while the leases last.
+What a statement changes is known only once it has run. So it runs, acquires its claims, and runs
+again on a new snapshot if they show that its own is stale. The client sees only the last run.
 
-The first statement of a transaction always locks, and so does an auto-commit statement that has
-searched or conflicted. Others lock only hot entities. Locks are taken in key order.
+**Locks.** A statement of an explicit transaction locks its targets before it responds. An
+auto-commit statement locks them before its commit only if that is likely to pay, or if the commit
+would not exclude a holder: when an entity is hot, was searched for, or is a target that is not
+changed.
+
+**Progress.** After a failed attempt, a transaction claims more *before* it takes its next snapshot,
+and keeps all claims until it ends. So it commits within ``ATTEMPTS_MAX`` attempts, besides a
+speculative one and one for each time that it loses its claims.
+
+=======  =======================================================================================
+Attempt  Holds
+=======  =======================================================================================
+2        What the first has read and written. Only the locks, if it is small and has not searched
+3        What the first two have read and written
+4        Their labels and types
+5        The database
+=======  =======================================================================================
+
+A transaction that has responded cannot start again at its commit, unless a replay gives the same
+results. So a statement in it also *reserves* what the transaction has read, before it responds, if
+it is large, if it creates what a search has missed, or if it is contended (``contention.py``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
 from typing import Final
 
 from cluster_core.common.deadlines import part_way, within
 from cluster_core.common.hlc import first_of_ms
-from cluster_core.common.types import GroupId, Timestamp
-from cluster_core.common.versions import VALIDATION_ROUNDS
+from cluster_core.common.types import GroupId, Timestamp, group_of
+from cluster_core.common.versions import CLAIMS, VALIDATION_ROUNDS
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S
+from cluster_core.coordinator.statements.activity.registry import Activity
+from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.context import StatementContext
-from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX
+from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX, SCANNED_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.statements.writes.write_buffer import differences
-from cluster_core.cypher.values import Element, Node, Relationship
-from cluster_core.errors import Conflict
+from cluster_core.cypher.values import Element
+from cluster_core.errors import KotobaError
 from cluster_core.graph.evaluation.read_set import ReadSet
-from cluster_core.replication.locking.writer_queue import LEASE_S
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.replication.locking.claims import Claim, group_of_key
 from cluster_core.storage import keys
-from cluster_core.txn.advisory_locks import EntityKey
+from cluster_core.txn.advisory_locks import LOCKS_MAX, EntityKey
+from cluster_core.txn.claims.claimant import Claimant
+from cluster_core.txn.claims.write_check import needed_claim
+from cluster_core.txn.items import TransactionItem
 
-__all__ = ["WriteLocks"]
+__all__ = ["ATTEMPTS_MAX", "WriteLocks"]
 
-LOCKS_MAX: Final = 8
-"""A transaction that changes more stored entities takes no locks: each may cost a round trip."""
+_EXTENTS: Final = (Extent.READS, Extent.READS, Extent.LABELS, Extent.DATABASE)
+"""What is claimed after each failure."""
+ATTEMPTS_MAX: Final = len(_EXTENTS) + 1
 
-WAIT_FRACTION: Final = 0.75
-"""A statement keeps its place in a queue for this fraction of its remaining time."""
-RESPONSE_FRACTION: Final = 0.85
-"""If the leader has not responded by then, the statement goes on without its locks."""
+PRECAUTIONS_MAX: Final = 16
+"""While so many transactions of a server and database have reservations, no other reserves before
+it has had a conflict. Every write is tested against each reservation."""
 
-HOT_AGE: Final = first_of_ms(int(1000 * LEASE_S))
-"""An entity is *hot* if the version that was read is younger than this. While writers queue for an
-entity, one of them commits or loses its lock in this time.
-"""
+HOT_AGE: Final = first_of_ms(250)
+"""An entity is *hot* if the version that was read is younger than this."""
 
 
 class WriteLocks:
-    """The advisory locks of one transaction. ``owner`` is unique in the cluster."""
+    """The claims of one transaction. Each method that claims returns False if its store is stale.
 
-    newest: Timestamp = 0
-    """The newest version of a locked entity. The next snapshot must include it."""
-    _held: Sequence[EntityKey] = ()
-    """The locks that were requested. Some may have been refused, or have ended."""
+    They raise as ``Claimant.acquire`` does.
+    """
 
-    def __init__(self, context: StatementContext, owner: int) -> None:
+    failures = 0
+    """The failed attempts of the current statement or commit that lost claims do not explain."""
+    _claimant: Claimant | None = None
+    _builder: ClaimBuilder | None = None
+    _floor: Timestamp = 0
+    _losses = 0
+    _advisory: tuple[EntityKey, ...] = ()
+
+    def __init__(self, context: StatementContext, activity: Activity) -> None:
         self._context = context
-        self._owner = owner
+        self._activity = activity
 
-    async def take(self, store: SnapshotStore, deadline: float, *, only_hot: bool) -> bool:
-        """Lock the entities that ``store`` has changed. Return False if it has to run again."""
-        changed, snapshot = self._changed(store), store.snapshot_reader.timestamp
-        self.release(keep=changed)
-        wanted = [
-            entity
-            for entity, written in changed.items()
-            if entity not in self._held and (snapshot - written < HOT_AGE or not only_hot)
-        ]
-        if wanted:
-            self._held = [*self._held, *wanted]
-            await self._wait(wanted, deadline)
-        return not wanted or self.newest <= snapshot
+    @property
+    def floor(self) -> Timestamp:
+        """The next snapshot must not be below this."""
+        return max(self._floor, self._claimant.floor) if self._claimant else self._floor
+
+    @property
+    def owner(self) -> int:
+        """The number for the commit to carry, or 0 without claims."""
+        return 0 if self._claimant is None else self._activity.number
+
+    @property
+    def was_passed(self) -> bool:
+        return self._claimant is not None and self._claimant.was_passed
+
+    # Statements and the end.
+
+    def begin_statement(self) -> None:
+        self.failures = 0
+        if self._claimant is not None:
+            self._losses = self._claimant.losses
+            self._claimant.begin_statement()
+
+    def end_statement(self) -> None:
+        if self._claimant is not None:
+            self._claimant.end_statement()
+
+    async def require_held(self, deadline: float) -> None:
+        if self._claimant is not None:
+            await self._claimant.require_held(deadline)
+
+    def committed(self, item: TransactionItem, timestamp: Timestamp) -> None:
+        if self._claimant is not None:
+            self._claimant.end(timestamp, group_of(item.partition))
+
+    def release(self) -> None:
+        if self._claimant is not None:
+            self._claimant.end()
+        if self._advisory:
+            self._context.advisory_locks.unlock(self._activity.number, self._advisory)
+        self._claimant, self._builder, self._advisory = None, None, ()
+
+    # Claiming.
+
+    async def before_commit(self, store: SnapshotStore, deadline: float) -> bool:
+        """Lock the targets of an attempt that no client has seen, if that is called for."""
+        changes, reader = store.changes, store.snapshot_reader
+        if not changes.locked:
+            if len(changes.touched) > CHANGES_MAX:
+                return True
+            is_contended = self._claimant is not None or _has_searched(store)
+            targets = (element for element in changes.touched.values() if not is_new(element))
+            if not (is_contended or any(_needs_lock(it, reader.timestamp) for it in targets)):
+                return True
+        return await self._claim(store, await self._build(store, Extent.LOCKS), deadline)
+
+    async def before_response(
+        self, store: SnapshotStore, deadline: float, *, is_contended: bool
+    ) -> bool:
+        """Lock the targets of a statement in an explicit transaction, and perhaps reserve."""
+        changes, reserving = store.changes, self._context.claimants.reserving
+        has_reserved = self._activity.number in reserving
+        may_reserve = bool(changes.touched) and (has_reserved or len(reserving) < PRECAUTIONS_MAX)
+        reserves = (
+            changes.has_read_locks
+            or (bool(changes.touched) and is_contended)
+            or (self.failures > 0 and has_reserved)
+            or (may_reserve and _is_large(store))
+        )
+        changes.has_read_locks = False
+        claim = await self._build(store, Extent.READS if reserves else Extent.LOCKS)
+        if may_reserve and not reserves and self._builder_of(store).has_missed_search(claim):
+            claim.add(await self._build(store, Extent.READS))
+        return await self._claim(store, claim, deadline)
+
+    async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
+        """Reserve what a contended statement that only reads has searched, unless it must wait."""
+        if not (_has_searched(store) and self._has_claims):
+            return True
+        claimant = self._begin()
+        claim = (await self._build(store, Extent.READS)).beyond(claimant.claimed)
+        return await claimant.try_acquire(claim, store.snapshot_reader.timestamp, deadline)
+
+    async def after_failure(self, store: SnapshotStore, deadline: float) -> None:
+        """Claim what the next attempt needs, given that the one on ``store`` has failed."""
+        losses = 0 if self._claimant is None else self._claimant.losses
+        self.failures += losses == self._losses or not self.failures
+        self._losses, self._builder = losses, None
+        extent = _EXTENTS[min(self.failures, len(_EXTENTS)) - 1]
+        is_small = not (_is_large(store) or _has_searched(store))
+        if self.failures == 1 and (is_small or store.snapshot_reader.is_speculative):
+            extent = Extent.LOCKS
+        await self._claim(store, await self._build(store, extent), deadline, validates=False)
+
+    async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
+        """Wait for the claims that have blocked the commit of ``store`` with ``error``."""
+        claim = await self._build(store, Extent.LOCKS)
+        claim.add(needed_claim([error]))
+        return await self._acquire(claim, store.snapshot_reader.timestamp, deadline)
 
     async def validate(
         self, store: SnapshotStore, read_set: list[tuple[GroupId, ReadSet]], deadline: float
     ) -> None:
-        """Validate the reads of ``store``, and try its locks in the same round.
+        """Validate the reads of a first statement, and take its locks in the same round.
 
         Raises as :meth:`ValidationRounds.validate` does, but without a long wait.
         """
-        self._held = sorted(self._changed(store))
-        await self._context.validation.validate(
-            read_set,
-            min(deadline, within(ELSEWHERE_S)),
-            owner=self._owner,
-            locks=self._held,
+        claim = (await self._build(store, Extent.LOCKS)).beyond(Claim())
+        claimant = self._begin() if claim else None
+        requests = claimant.requests_for(claim) if claimant else None
+        due = min(deadline, within(ELSEWHERE_S))
+        try:
+            await self._context.validation.validate(read_set, due, claims=requests)
+        except KotobaError:
+            if claimant is not None:
+                claimant.note_refused()
+            raise
+        if claimant is not None:
+            claimant.note_granted()
+            self._floor = self._context.clock.latest
+
+    @property
+    def _has_claims(self) -> bool:
+        return self._claimant is not None or self._context.router.cluster_version() >= CLAIMS
+
+    def _begin(self) -> Claimant:
+        if self._claimant is None:
+            self._claimant = self._context.claimants.begin(self._activity.number)
+            self._activity.claimant, self._losses = self._claimant, 0
+        return self._claimant
+
+    def _builder_of(self, store: SnapshotStore) -> ClaimBuilder:
+        if self._builder is None or self._builder.store is not store:
+            self._builder = ClaimBuilder(self._context, store)
+        return self._builder
+
+    async def _build(self, store: SnapshotStore, extent: Extent) -> Claim:
+        return await self._builder_of(store).build(extent)
+
+    async def _claim(
+        self, store: SnapshotStore, claim: Claim, deadline: float, *, validates: bool = True
+    ) -> bool:
+        since = store.snapshot_reader.timestamp
+        if not self._has_claims:
+            return await self._queue(claim, since, deadline)
+        claim = claim.beyond(Claim() if self._claimant is None else self._claimant.claimed)
+        return not claim or await self._acquire(claim, since if validates else 0, deadline)
+
+    async def _acquire(self, claim: Claim, since: Timestamp, deadline: float) -> bool:
+        with self._context.admission.waiting(self._activity):
+            return await self._begin().acquire(claim, since, deadline) or not since
+
+    async def _queue(self, claim: Claim, since: Timestamp, deadline: float) -> bool:
+        """Take advisory locks instead, in a cluster with servers of an earlier release."""
+        entities = [(group_of_key(key), key) for key in claim.locks if keys.is_entity(key)]
+        wanted = [entity for entity in entities if entity not in self._advisory]
+        is_served = self._context.router.cluster_version() >= VALIDATION_ROUNDS
+        if not (is_served and 0 < len(wanted) <= LOCKS_MAX):
+            return True
+        self._advisory += tuple(wanted)
+        newest = await self._context.advisory_locks.lock(
+            self._activity.number, wanted, part_way(deadline, 0.75), part_way(deadline, 0.85)
         )
-
-    async def queue(self, deadline: float) -> None:
-        """After a failed validation, wait for the locks that it tried, in their order."""
-        wanted = sorted(self._held)
-        self.release(keep=wanted[:1])
-        self._held = wanted
-        await self._wait(wanted, deadline)
-
-    def release(self, keep: Collection[EntityKey] = ()) -> None:
-        if self._held:
-            unwanted = [entity for entity in self._held if entity not in keep]
-            self._held = [entity for entity in self._held if entity in keep]
-            self._context.advisory_locks.unlock(self._owner, unwanted)
-
-    def committed(self) -> None:
-        """Note that the entities are written, which has ended their locks."""
-        self._held = ()
-
-    async def _wait(self, entities: list[EntityKey], deadline: float) -> None:
-        """Raises Conflict if the time runs out while others write. To go on without the locks
-        would outdate the writer whose turn it is.
-        """
-        context, patience = self._context, part_way(deadline, WAIT_FRACTION)
-        queued_at = context.clock.latest
-        newest = await context.advisory_locks.lock(
-            self._owner, entities, patience, part_way(deadline, RESPONSE_FRACTION)
-        )
-        self.newest = max(self.newest, newest)
-        if newest > queued_at and not context.router.may_try_again(patience):
-            self.release()
-            raise Conflict("too many transactions are waiting to change the same data; try again")
-
-    def _changed(self, store: SnapshotStore) -> dict[EntityKey, Timestamp]:
-        """The stored entities that ``store`` will write, and when each was last written."""
-        touched, partitions = store.changes.touched, self._context.router.partitions
-        if len(touched) > CHANGES_MAX or self._context.router.cluster_version() < VALIDATION_ROUNDS:
-            return {}
-        changed = {}
-        for element in touched.values():
-            if _is_rewritten(element):
-                placed_by = element.source if isinstance(element, Relationship) else element
-                group = partitions.group_of(placed_by.id)
-                written = 0 if element.record is None else element.record.updated_at
-                changed[group, keys.entity(group, element.id)] = written
-        return changed if len(changed) <= LOCKS_MAX else {}
+        self._floor = max(self._floor, newest)
+        return newest <= since
 
 
-def _is_rewritten(element: Element) -> bool:
-    """True if the commit gives a stored element a new version. No other lock would end with it."""
-    if is_new(element):
+def _has_searched(store: SnapshotStore) -> bool:
+    """Concurrent searches often find the same entity, such as the next job of a queue."""
+    tracker = store.snapshot_reader.read_tracker
+    return tracker is not None and tracker.has_searched
+
+
+def _is_large(store: SnapshotStore) -> bool:
+    return store.scanned > SCANNED_MAX or store.changes.last_count > CHANGES_MAX
+
+
+def _needs_lock(stored: Element, snapshot: Timestamp) -> bool:
+    """Return True if an element is hot, or gets no new version."""
+    if (record := stored.record) is None:
         return False
-    if element.deleted or element.record is None:
-        return element.deleted
-    if isinstance(element, Node) and element.labels != element.record.labels:
+    if snapshot - record.updated_at < HOT_AGE:
         return True
-    return bool(differences(element.record.properties, element.properties or {}))
+    if stored.deleted or (isinstance(record, Vertex) and labels_of(stored) != record.labels):
+        return False
+    return not differences(record.properties, stored.properties or {})

@@ -15,7 +15,7 @@ from typing import Any, Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Partition, group_of
-from cluster_core.common.versions import SEGMENTS, WRITE_SETS
+from cluster_core.common.versions import CLAIMS, SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, require_small
@@ -112,6 +112,7 @@ async def _build(
         context.router.partitions,
         limits.segment_parts_max,
         edge_indexes,
+        has_live_ends=context.router.cluster_version() >= CLAIMS,
     )
     time_slice, written_values, written_bytes = TimeSlice(ENTITIES_PER_TURN), 0, 0
     deleted: list[Vertex] = []

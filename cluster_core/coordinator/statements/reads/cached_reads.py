@@ -32,7 +32,8 @@ _LABEL_SETS_MAX: Final = 4
 
 
 def track_log(log: ReadLog, tracker: ReadTracker, partitions: Partitions, listed_max: int) -> None:
-    """``listed_max`` is the read set's limit on each of vertices, edges and adjacency lists."""
+    """Move the reads of ``log`` to ``tracker``, whose limit on each of vertices, edges and
+    adjacency lists is ``listed_max``."""
     whole = [key for key, arrays in log.ids.items() if arrays is None]
     widened = _fewest([it for key in whole for it in _classes_of(key)])
     read = [
@@ -48,6 +49,7 @@ def track_log(log: ReadLog, tracker: ReadTracker, partitions: Partitions, listed
     for searched, where in log.searches:
         if not _is_covered(searched, widened):
             tracker.search(*searched, where)
+    log.clear()
 
 
 def _list(

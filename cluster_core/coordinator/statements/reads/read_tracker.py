@@ -25,6 +25,7 @@ from cluster_core.common.types import (
     group_of,
     partition_of_group,
 )
+from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, union
 from cluster_core.graph.evaluation.read_set import PredicateRead, Ranges, ReadSet
 from cluster_core.graph.indexes.unique import UniqueKey, lock_of, unused_key
 from cluster_core.graph.model.entities import Entity, Vertex
@@ -101,14 +102,59 @@ class ReadTracker:
         """The labels of all adjacency lists that were read. None stands for every label."""
         self._predicates: dict[_Shape, dict[str, Ranges]] = {}
         self._deferred: list[Callable[[int], None]] = []
+        self.has_missed_key = False
+        self.usage: NodeUsage | None = NO_USAGE
+        """What the transaction's statements read of nodes."""
 
     @property
     def has_searched(self) -> bool:
         """True after a scan, and after a statement that was large enough for the column cache."""
         return bool(self._predicates or self._deferred)
 
+    @property
+    def has_lists(self) -> bool:
+        return self._lists.count > 0
+
+    @property
+    def listed_count(self) -> int:
+        return self._lists.count + sum(entries.count for entries in self._entries.values())
+
+    def listed(self) -> Iterator[bytes]:
+        """Yield the keys and adjacency prefixes that were read."""
+        return chain(*(read.listed() for read in (*self._entries.values(), self._lists)))
+
+    def has_read(self, key: bytes) -> bool:
+        """Return True if a unique key's entry or an adjacency prefix is listed."""
+        read = self._entries[VERTEX] if key[2:3] == keys.UNIQUE else self._lists
+        return key in read.by_group.get(key[:2], ())
+
+    def searches(self) -> list[PredicateRead]:
+        """Return the predicate reads so far, without those that are deferred."""
+        return [
+            PredicateRead(
+                kind, labels, dict(ranges) if _size_of(ranges) <= PREDICATE_BYTES_MAX else {}
+            )
+            for (kind, labels, _), ranges in self._predicates.items()
+        ]
+
+    def searched_names(self) -> list[str]:
+        return sorted({name for _, _, names in self._predicates for name in names})
+
+    def labels(self) -> list[tuple[int, tuple[str, ...]]]:
+        """Return the kind and the labels of what was read, as far as those are known."""
+        named = () if self.usage is None else self.usage.labels or ()
+        return [
+            *((kind, labels) for kind, labels, _ in self._predicates),
+            *((kind, labels) for kind, read in self._entries.items() for labels in read.label_sets),
+            *((EDGE, () if label is None else (label,)) for label in self._list_labels),
+            *((VERTEX, (label,)) for label in named),
+        ]
+
+    def use(self, usage: NodeUsage | None) -> None:
+        self.usage = union(self.usage, usage)
+
     def defer(self, record: Callable[[int], None]) -> None:
-        """Call ``record``, which records more reads, only if the read set is asked for.
+        """Call ``record``, which records more reads, whenever the read set is asked for.
 
         It gets the limit to pass to :meth:`room`.
         """
@@ -135,9 +181,14 @@ class ReadTracker:
 
     def unique_keys(self, wanted: Sequence[UniqueKey]) -> None:
         """Record lookups of keys whose entries must not change."""
+        self.has_missed_key = True
+        self._enter(VERTEX, self.unique_entries(wanted))
+
+    def unique_entries(self, wanted: Sequence[UniqueKey]) -> list[bytes]:
+        """Return the user key of each unique key's entry."""
         prefixes = _prefixes(keys.UNIQUE, self._partitions)
         homes = self._partitions.of_each(map(lock_of, wanted))
-        self._enter(VERTEX, list(map(add, map(prefixes.__getitem__, homes), wanted)))
+        return list(map(add, map(prefixes.__getitem__, homes), wanted))
 
     def unique_index(self, index: int, homes: Iterable[Partition]) -> None:
         """Record lookups that found their owners, which the caller reads from ``homes``.
@@ -248,24 +299,27 @@ class ReadTracker:
                 self._cover_all(kind)
         if self._lists.count > most:
             self.widen()
-        while self._deferred:
-            self._deferred.pop(0)(most)
-        return [
-            PredicateRead(kind, labels, ranges if _size_of(ranges) <= PREDICATE_BYTES_MAX else {})
-            for (kind, labels, _), ranges in self._predicates.items()
-        ]
+        for record in self._deferred:
+            record(most)
+        return self.searches()
 
-    def read_set(self, since: Timestamp, changes: int = 0) -> list[tuple[Partition, ReadSet]]:
+    def bounded(self, changes: int) -> list[PredicateRead]:
+        """Widen the reads as for a commit of so many ``changes``. Return the predicate reads."""
+        return self._bounded(max(LISTED_MAX, LISTED_PER_CHANGE * changes))
+
+    def read_set(
+        self, since: Timestamp, changes: int = 0, usage: NodeUsage | None = None
+    ) -> list[tuple[Partition, ReadSet]]:
         """Return the read set of each partition, for a commit of so many ``changes`` as write sets.
 
         A predicate read applies to all partitions.
         """
-        predicates = self._bounded(max(LISTED_MAX, LISTED_PER_CHANGE * changes))
+        predicates = self.bounded(changes)
         found: dict[Partition, ReadSet] = {}
 
         def of(partition: Partition) -> ReadSet:
             if partition not in found:
-                found[partition] = ReadSet(since, [], [], predicates)
+                found[partition] = ReadSet(since, [], [], predicates, usage)
             return found[partition]
 
         for entries in self._entries.values():
@@ -274,7 +328,7 @@ class ReadTracker:
         for group, prefixes in self._lists.by_group.items():
             of(_partition_in(group)).lists.extend(prefixes)
         if predicates:
-            only_predicates = ReadSet(since, [], [], predicates)
+            only_predicates = ReadSet(since, [], [], predicates, usage)
             found = dict.fromkeys(self._partitions, only_predicates) | found
         return list(found.items())
 

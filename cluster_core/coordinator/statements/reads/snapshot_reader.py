@@ -201,7 +201,7 @@ class SnapshotReader:
 
     async def refresh(self) -> None:
         """Move to a new snapshot. The caller must then validate all earlier reads."""
-        self.oldest, self.snapshot, self._gather = self.timestamp, None, None
+        self.oldest, self.snapshot, self._gather = max(self.oldest, self.timestamp), None, None
         await self._reading()
 
     def prolong(self, deadline: float) -> None:

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.types import EntityId
+from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.elements import (
@@ -25,6 +25,7 @@ from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Links
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
+from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, usage_of
 from cluster_core.graph.model.blocks import present
 from cluster_core.graph.model.value_gates import check_storable
 from cluster_core.graph.model.values import Value
@@ -95,6 +96,13 @@ class WriteBuffer:
         """Relationships that are deleted with an endpoint, and need no operation of their own."""
         self.superseded: Final[dict[bytes, int]] = {}
         """The snapshot's elements among ``touched``, numbered in order of their first change."""
+        self.locked: Final[dict[bytes, Element]] = {}
+        """The stored elements that ``apoc.lock`` has locked, by identity."""
+        self.has_read_locks = False
+        """True if the current statement has asked for a shared lock on what it read."""
+        self._assigned_labels: set[str] = set()
+        self._assigned_names: set[str] = set()
+        self._has_replaced = False
         self.indexes: Final = ChangeIndexes(self.touched)
         self.deleted_hubs: Final = elements.deleted_hubs
         self._elements = elements
@@ -107,6 +115,8 @@ class WriteBuffer:
         """
         self.operations = Effects()
         """The operations of the current statement."""
+        self.last_count = 0
+        """The number of elements that the last finished statement has changed."""
         self._has_long_values = False
         self._valid_names: set[str] = set()
         self._valid_labels: dict[tuple[str, ...], tuple[str, ...]] = {}
@@ -163,6 +173,9 @@ class WriteBuffer:
             updated = self._admitted(properties if replace else {**current, **properties})
         self._touch(element)
         element.properties = updated
+        if type(element) is Node and len(element.id) == ID_BYTES:
+            self._assigned_names.update(properties)
+            self._has_replaced |= replace
         if replace or not properties.keys() <= updated.keys():
             assigned, removed = properties.keys() & updated.keys(), current.keys() - updated.keys()
             self.operations.properties_set += len(assigned) + len(removed)
@@ -171,11 +184,13 @@ class WriteBuffer:
         return not is_routine
 
     def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:
-        current = set(node.current_labels())
+        current, add, remove = set(node.current_labels()), tuple(add), tuple(remove)
         updated = current.union(add).difference(remove)
         labels = self._checked_labels(tuple(updated))
         self._touch(node)
         node.labels = labels
+        if not is_new(node):
+            self._assigned_labels.update(add, remove)
         self.operations.labels_added += len(updated - current)
         self.operations.labels_removed += len(current - updated)
 
@@ -192,6 +207,21 @@ class WriteBuffer:
             self.operations.nodes_deleted += 1
         else:
             self.operations.relationships_deleted += 1
+
+    def lock(self, element: Element, *, is_shared: bool) -> None:
+        if self._is_allowed and not (is_new(element) or is_virtual(element)):
+            self.has_read_locks |= is_shared
+            if not is_shared:
+                self.locked[identity_of(element)] = element
+
+    @property
+    def assigned(self) -> NodeUsage | None:
+        """What was assigned to stored nodes. An assignment that changes nothing depends on it."""
+        if self._has_replaced:
+            return None
+        if not (self._assigned_labels or self._assigned_names):
+            return NO_USAGE
+        return usage_of(self._assigned_labels, self._assigned_names)
 
     def _new_id(self) -> EntityId:
         """Return a temporary id, which differs in length from a stored entity's id."""
@@ -330,7 +360,7 @@ class WriteBuffer:
             if time_slice.is_used_up:
                 await time_slice.yield_now()
         counters.operations.add(self.operations)
-        self._before, self.operations = {}, Effects()
+        self.last_count, self._before, self.operations = len(self._before), {}, Effects()
 
 
 def _count(effects: Effects, element: Element, before: _State | None) -> None:

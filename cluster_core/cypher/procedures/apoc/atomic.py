@@ -1,8 +1,8 @@
 """``apoc.atomic`` and ``apoc.lock``: protection against concurrent changes of an element.
 
-Transactions are optimistic and serializable, so no lock is held. These procedures read their
-elements, which puts them in the read set: a transaction does not commit a write if another has
-changed one of them since its snapshot. It runs again, so ``retryAttempts`` has nothing to do.
+An element that these procedures change or lock stays locked until the transaction ends. The
+statement runs again if another transaction has changed it first, so ``retryAttempts`` has nothing
+to do.
 """
 
 from __future__ import annotations
@@ -69,10 +69,11 @@ def _removed(items: list[Datum], position: int) -> list[Datum]:
     return items[:position] + items[position + 1 :]
 
 
-async def _lock(kinds: tuple[Of, ...], call: Invocation, *lists: Datum) -> Records:
+async def _lock(kinds: tuple[Of, ...], is_shared: bool, call: Invocation, *lists: Datum) -> Records:
     for of, given in zip(kinds, lists, strict=True):
         for element in await elements_of(call, of, given):
             element.current_properties()  # raises if it is deleted
+            call.store.lock(element, is_shared=is_shared)
     return []
 
 
@@ -130,8 +131,8 @@ TABLE: Final = (
             f"apoc.lock.{name}",
             {"nodes" if of == "nodes" else "rels": Kind.LIST for of in kinds},
             {},
-            partial(_lock, kinds),
-            "Makes the transaction conflict with concurrent changes of the elements.",
+            partial(_lock, kinds, name.startswith("read.")),
+            "Locks the elements against changes until the transaction ends.",
             writes=not name.startswith("read."),
             is_guard=True,
         )

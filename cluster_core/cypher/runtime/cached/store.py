@@ -137,6 +137,7 @@ class CachedStore:
     create_relationship = _forwarded(Store.create_relationship)
     set_properties = _forwarded(Store.set_properties)
     set_labels = _forwarded(Store.set_labels)
+    lock = _forwarded(Store.lock)
     delete = _forwarded(Store.delete)
     counters = _forwarded(Store.counters)
 

@@ -1,0 +1,183 @@
+"""Claim construction: derives locks, footprint and reservation from what a store has done.
+
+A transaction locks
+
+- each stored element that it has changed, deleted, assigned to or passed to ``apoc.lock``,
+- each unique key that it has found free and then used, as ``MERGE`` does, and
+- each adjacency list that it has read and then added to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import IntEnum
+from itertools import islice
+from typing import Final
+
+from cluster_core.common.time_slice import in_slices
+from cluster_core.coordinator.statements.execution.context import StatementContext
+from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX
+from cluster_core.coordinator.statements.execution.store import SnapshotStore
+from cluster_core.coordinator.statements.reads.read_tracker import LISTED_MAX, PREDICATES_MAX
+from cluster_core.coordinator.statements.writes.elements import is_new
+from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.graph.evaluation.read_set import PredicateRead
+from cluster_core.graph.indexes.definitions import value_key
+from cluster_core.graph.indexes.unique import unique_keys
+from cluster_core.graph.model.entities import Vertex
+from cluster_core.graph.model.records import EDGE, VERTEX
+from cluster_core.graph.model.values import Value
+from cluster_core.replication.locking.claims import Claim, Image
+from cluster_core.storage import keys
+
+__all__ = ["ClaimBuilder", "Extent"]
+
+LOCKED_MAX: Final = LISTED_MAX
+"""A transaction that changes more elements locks their labels and types instead."""
+RESERVED_MAX: Final = 3 * LISTED_MAX
+"""The same for the keys that it has read. So a claim takes at most about 15 MB."""
+IMAGES_MAX: Final = 4 * CHANGES_MAX
+ELEMENTS_PER_TURN: Final = 400
+
+_KINDS: Final = (VERTEX, EDGE)
+
+
+class Extent(IntEnum):
+    """How much a transaction claims. Each includes the earlier ones."""
+
+    LOCKS = 1
+    READS = 2
+    LABELS = 3
+    DATABASE = 4
+
+
+class ClaimBuilder:
+    """Builds the claims of one store. Each covers the elements that earlier ones have not."""
+
+    def __init__(self, context: StatementContext, store: SnapshotStore) -> None:
+        tracker = store.snapshot_reader.read_tracker
+        assert tracker is not None
+        self.store: Final = store
+        self._context = context
+        self._group_of = context.router.partitions.group_of
+        self._tracker = tracker
+        self._covered = {False: (0, 0), True: (0, 0)}
+        """The numbers of changed and of locked elements so far, without and with a reservation."""
+
+    async def build(self, extent: Extent) -> Claim:
+        if extent is Extent.DATABASE:
+            everything = list(map(PredicateRead, _KINDS))
+            return Claim(classes=everything, images=list(map(Image, _KINDS)), changed=None)
+        changes, reserves = self.store.changes, extent >= Extent.READS
+        touched, locked = self._covered[reserves]
+        elements = _after(changes.touched, touched) + _after(changes.locked, locked)
+        self._covered[False] = self._covered[reserves] = len(changes.touched), len(changes.locked)
+        claim = Claim()
+        if reserves:
+            self._reserve(claim, extent)
+        if elements:
+            await self._add_changes(claim, elements, extent)
+        return claim
+
+    def has_missed_search(self, claim: Claim) -> bool:
+        """Return True if a search would have found one of the new entities in ``claim``."""
+        searches = self._tracker.searches()
+        return any(image.is_new and any(map(image.may_match, searches)) for image in claim.images)
+
+    def _reserve(self, claim: Claim, extent: Extent) -> None:
+        tracker, claim.usage = self._tracker, self.store.node_usage
+        if extent is Extent.READS and tracker.listed_count <= RESERVED_MAX:
+            claim.predicates = tracker.bounded(len(self.store.changes.touched))
+            claim.reads = dict.fromkeys(tracker.listed())
+        else:
+            claim.predicates = _classes(tracker.labels())
+
+    async def _add_changes(self, claim: Claim, elements: list[Element], extent: Extent) -> None:
+        count = len(self.store.changes.touched) + len(self.store.changes.locked)
+        lists_keys = count <= LOCKED_MAX
+        names = self._tracker.searched_names() if count <= CHANGES_MAX else []
+        claim.changed, images = self.store.changes.assigned, dict[Image, None]()
+        async for some in in_slices(elements, ELEMENTS_PER_TURN):
+            for element in some:
+                is_stored = not is_new(element)
+                if is_stored and (element.deleted or type(element) is Relationship):
+                    claim.changed = None
+                if is_stored or not element.deleted:
+                    images.update(dict.fromkeys(_images_of(element, names)))
+                    if lists_keys:
+                        self._add_keys(claim, element, with_links=extent >= Extent.READS)
+        claim.images = list(images) if len(images) <= IMAGES_MAX else list(map(Image, _KINDS))
+        if extent >= Extent.LABELS or not lists_keys:
+            stored = (image for image in claim.images if not image.is_new)
+            claim.classes = _classes([(image.kind, image.labels or ()) for image in stored])
+
+    def _add_keys(self, claim: Claim, element: Element, *, with_links: bool) -> None:
+        tracker, read = self._tracker, list[bytes]()
+        if not is_new(element):
+            placed_by = element.source if isinstance(element, Relationship) else element
+            claim.locks[keys.entity(self._group_of(placed_by.id), element.id)] = None
+        elif type(element) is Node and tracker.has_missed_key:
+            indexes = self._context.indexes.cache().maintained()[1]
+            taken = unique_keys(indexes, element.labels or (), element.properties or {})
+            read = tracker.unique_entries(sorted(taken))
+        if type(element) is Relationship and (element.deleted or is_new(element)):
+            if with_links:
+                claim.links.update(dict.fromkeys(self._lists_of(element)))
+            if tracker.has_lists and not element.deleted:
+                read = [*self._lists_of(element), *self._opposite_of(element)]
+        claim.locks.update(dict.fromkeys(filter(tracker.has_read, read)))
+
+    def _lists_of(self, relationship: Relationship) -> Iterator[bytes]:
+        """Yield the prefixes of the stored ends' adjacency lists that have ``relationship``."""
+        source, target, label = relationship.source, relationship.target, relationship.type
+        for end, prefix in ((source, keys.out_prefix), (target, keys.in_prefix)):
+            if not is_new(end):
+                group = self._group_of(end.id)
+                yield prefix(group, end.id)
+                yield prefix(group, end.id, label)
+                if end is source and not is_new(target):
+                    yield keys.between(group, source.id, label, target.id)
+
+    def _opposite_of(self, relationship: Relationship) -> Iterator[bytes]:
+        """An undirected ``MERGE`` also depends on the other direction."""
+        source, target = relationship.source, relationship.target
+        if not (is_new(source) or is_new(target)):
+            group = self._group_of(target.id)
+            yield keys.between(group, target.id, relationship.type, source.id)
+
+
+def _after(elements: dict[bytes, Element], count: int) -> list[Element]:
+    """Return all but the first ``count``, without visiting those."""
+    return list(islice(reversed(elements.values()), len(elements) - count))
+
+
+def _images_of(element: Element, names: Sequence[str]) -> Iterator[Image]:
+    """Yield the states before and after the transaction, with the values of ``names``."""
+    kind, labels = (VERTEX if isinstance(element, Node) else EDGE), _labels_of(element)
+    yield Image(kind, labels, is_new(element), _values(element.properties, names))
+    if (record := element.record) is not None and not is_new(element):
+        before = record.labels if isinstance(record, Vertex) else labels
+        if names or before != labels:
+            yield Image(kind, before, False, _values(record.properties, names))
+
+
+def _labels_of(element: Element) -> tuple[str, ...] | None:
+    if isinstance(element, Relationship):
+        return (element.type,)
+    return element.labels if isinstance(element, Node) else None
+
+
+def _values(
+    properties: Mapping[str, Value] | None, names: Sequence[str]
+) -> tuple[tuple[str, bytes], ...]:
+    if properties is None or not names:
+        return ()
+    return tuple((name, value_key(properties.get(name))) for name in names)
+
+
+def _classes(label_sets: Sequence[tuple[int, tuple[str, ...]]]) -> list[PredicateRead]:
+    """Return a few predicates that cover the entities with each kind and set of labels."""
+    classes = sorted({(kind, labels[:1]) for kind, labels in label_sets})
+    if len(classes) > PREDICATES_MAX:
+        classes = sorted({(kind, ()) for kind, _ in classes})
+    return [PredicateRead(kind, labels) for kind, labels in classes]

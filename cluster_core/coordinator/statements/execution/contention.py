@@ -1,0 +1,35 @@
+"""Contention history: the statements whose explicit transactions have recently conflicted.
+
+A driver retries such a transaction as a new one. The retry is recognized by its statements, and
+reserves what they read before they respond (``write_locks.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from cluster_core.common.deadlines import within
+
+__all__ = ["Contention"]
+
+CONTENDED_S: Final = 60.0
+FINGERPRINTS_MAX: Final = 1_024
+
+
+class Contention:
+    """The contended statements of one database on this server."""
+
+    def __init__(self) -> None:
+        self._until: dict[int, float] = {}
+        """By the hash of the fingerprint, since that may be long. The oldest comes first."""
+
+    def __contains__(self, fingerprint: str) -> bool:
+        return bool(self._until) and self._until.get(hash(fingerprint), 0.0) > within(0)
+
+    def note_conflict(self, fingerprints: Iterable[str]) -> None:
+        for key in map(hash, fingerprints):
+            self._until.pop(key, None)
+            self._until[key] = within(CONTENDED_S)
+            if len(self._until) > FINGERPRINTS_MAX:
+                del self._until[next(iter(self._until))]

@@ -1,0 +1,296 @@
+"""Claim table: the claims (``claims.py``) on the partitions of one database that a server leads.
+
+The table is only in memory. Every commit validates its reads regardless, so a lost claim costs at
+most a conflict. A granted claim blocks the writes of others, and the claims that conflict with it.
+Reads never consult the table.
+
+Requests are granted whole, oldest first. What an owner has is in one of three states::
+
+    wanted ──no conflict──▶ granted ──its statement responds──▶ kept
+       ▲                       │                                  │
+       └───────────────────────┴──────────── demote ──────────────┘
+
+Demotion breaks a deadlock. No client has seen a claim that is only granted, so its transaction can
+give it up unnoticed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import insort
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, count, islice
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+import msgspec
+
+from cluster_core.common.types import GroupId, NodeId, Timestamp
+from cluster_core.graph.evaluation.read_set import ReadSetMatcher
+from cluster_core.replication.locking.claims import Claim, Writes, covering_keys, group_of_key
+
+__all__ = ["Blocker", "ClaimOwner", "ClaimTable", "Holder"]
+
+BLOCKERS_MAX: Final = 16
+"""A waiter learns of so many at a time."""
+
+COMMITS_MAX: Final = 1_024
+"""The table remembers the last commit under so many released locks."""
+
+
+class ClaimOwner(msgspec.Struct, array_like=True, frozen=True):
+    """A transaction, with the server that coordinates it. Its age outlasts its attempts."""
+
+    number: int
+    server: NodeId
+    began_ms: int
+
+    @property
+    def age(self) -> tuple[int, int]:
+        """The smaller is the older."""
+        return self.began_ms, self.number
+
+
+class Blocker(msgspec.Struct, array_like=True, frozen=True):
+    """An edge of the wait-for graph: a claim that a request has to wait for."""
+
+    owner: ClaimOwner
+    statement: int
+    """The number of the statement that made the claim, or 0 for one that has responded."""
+    held_ms: int | None
+    """For how long the owner has had claims here. None if the claim is ahead in the queue."""
+
+
+class _Rank(NamedTuple):
+    """A place in the queue: first those that break a deadlock, then the urgent, then the rest."""
+
+    tier: int
+    age: tuple[int, int]
+
+
+class Holder:
+    """The claims of one owner in one table."""
+
+    __slots__ = (
+        "_matchers",
+        "changed",
+        "granted",
+        "is_broken",
+        "kept",
+        "owner",
+        "rank",
+        "since",
+        "statement",
+        "wanted",
+    )
+
+    def __init__(self, owner: ClaimOwner) -> None:
+        self.owner: Final = owner
+        self.statement = 0
+        self.kept, self.granted = Claim(), Claim()
+        self.wanted: Claim | None = None
+        self.rank = _Rank(2, owner.age)
+        self.since = asyncio.get_running_loop().time()
+        """When it first held a claim, or else first asked for one."""
+        self.is_broken = False
+        """True if this server has stopped leading a partition in which it had a lock."""
+        self.changed: asyncio.Future[None] | None = None
+        self._matchers: list[ReadSetMatcher] | None = None
+
+    def wake(self) -> None:
+        self._matchers = None
+        if self.changed is not None and not self.changed.done():
+            self.changed.set_result(None)
+
+    def holds_against(self, claim: Claim) -> bool:
+        return claim.conflicts_with(self.granted) or claim.conflicts_with(self.kept)
+
+    def reserves(self, writes: Writes, before: Callable[[bytes], bytes], *, detaches: bool) -> bool:
+        if self._matchers is None:
+            self._matchers = list(
+                map(ReadSetMatcher, self.kept.reserved() + self.granted.reserved())
+            )
+        return any(
+            (detaches and matcher.read_set.has_edge_predicate)
+            or matcher.is_touched_by_any(writes, before)
+            for matcher in self._matchers
+        )
+
+    def begin_statement(self, statement: int) -> None:
+        if statement != self.statement:
+            self.statement = statement
+            if self.granted:
+                self.kept.add(self.granted)
+                self.granted = Claim()
+
+
+class ClaimTable:
+    """Grants claims, and tells which writes they block."""
+
+    def __init__(self) -> None:
+        self.holders: Final[dict[int, Holder]] = {}
+        self._locked: dict[bytes, Holder] = {}
+        self._unindexed: dict[Holder, None] = {}
+        """The holders of reads or links, which ``_locked`` does not find."""
+        self._queue: list[Holder] = []
+        self._promotions = count(0, -1)
+        self._committed: dict[bytes, Timestamp] = {}
+
+    def blocks(
+        self, writes: Writes, before: Callable[[bytes], bytes], owner: int, *, detaches: bool
+    ) -> bool:
+        """Return True if another than ``owner`` holds a claim against ``writes``."""
+        locked, own = self._locked, self.holders.get(owner)
+        if locked and any(locked[key] is not own for key in locked.keys() & covering_keys(writes)):
+            return True
+        others = (holder for holder in self._unindexed if holder is not own)
+        return any(holder.reserves(writes, before, detaches=detaches) for holder in others)
+
+    def last_commit(self, locks: Iterable[bytes]) -> Timestamp:
+        """Return the timestamp of the latest known commit that held one of ``locks``, or 0."""
+        return max(filter(None, map(self._committed.get, locks)), default=0)
+
+    # Requests.
+
+    def request(self, owner: ClaimOwner, statement: int, claim: Claim) -> Holder:
+        """Grant ``claim``, or else queue it as ``wanted`` of the returned holder."""
+        if (holder := self.holders.get(owner.number)) is None:
+            holder = self.holders[owner.number] = Holder(owner)
+        holder.begin_statement(statement)
+        if claim:
+            self._enqueue(holder, claim)
+            if next(self._blockers(holder), None) is None:
+                self._grant(holder)
+        return holder
+
+    def withdraw(self, holder: Holder) -> None:
+        """Drop the request that is queued."""
+        self._dequeue(holder)
+        self._grant_next()
+
+    def hurry(self, holder: Holder) -> None:
+        """Move a request ahead of those that have more time."""
+        if holder.wanted is not None and holder.rank.tier > 1:
+            self._move(holder, _Rank(1, holder.owner.age))
+            self._grant_next()
+
+    def demote(self, number: int, statement: int, waiter: int, *, with_kept: bool) -> None:
+        """Queue the claims of the owner ``number`` behind the request of ``waiter``, if any."""
+        holder, favoured = self.holders.get(number), self.holders.get(waiter)
+        if holder is None or favoured is None or favoured.wanted is None:
+            return
+        holder.begin_statement(statement)
+        self._unindex(holder)
+        demoted, holder.granted = holder.granted, Claim()
+        if with_kept:
+            demoted.add(holder.kept)
+            holder.kept = Claim()
+        self._index(holder, holder.kept)
+        if demoted:
+            self._enqueue(holder, demoted)
+        self._move(favoured, _Rank(0, (next(self._promotions), 0)))
+        self._grant_next()
+
+    def release(self, number: int, commit: Timestamp = 0) -> None:
+        """Drop all that an owner has. ``commit`` is the timestamp of its changes, if any."""
+        if (holder := self.holders.pop(number, None)) is None:
+            return
+        self._dequeue(holder)
+        self._unindex(holder)
+        committed = self._committed
+        for key in islice(_locks_of(holder), COMMITS_MAX) if commit else ():
+            committed.pop(key, None)
+            committed[key] = commit
+        for key in list(islice(committed, max(0, len(committed) - COMMITS_MAX))):
+            del committed[key]
+        self._grant_next()
+
+    def abandon(self, group: GroupId) -> None:
+        """Note that this server no longer leads ``group``, and wake all waiters."""
+        for holder in self.holders.values():
+            holder.is_broken |= group in map(group_of_key, _locks_of(holder))
+            holder.wake()
+
+    def blockers(self, holder: Holder) -> list[Blocker]:
+        """Return what the request of ``holder`` waits for: holders, or else the queue."""
+        now, blockers = asyncio.get_running_loop().time(), list[Blocker]()
+        for other, claim in islice(self._blockers(holder), BLOCKERS_MAX):
+            if claim is not other.wanted:
+                statement = 0 if claim is other.kept else other.statement
+                blockers.append(Blocker(other.owner, statement, int(1000 * (now - other.since))))
+            elif not blockers or blockers[-1].held_ms is None:
+                blockers.append(Blocker(other.owner, other.statement, None))
+        return blockers
+
+    # The queue.
+
+    def _blockers(self, holder: Holder) -> Iterator[tuple[Holder, Claim]]:
+        if (wanted := holder.wanted) is None:
+            return
+        suspects: Iterable[Holder] = self.holders.values()
+        if not wanted.is_reservation:
+            lockers = filter(None, map(self._locked.get, chain(wanted.locks, wanted.links)))
+            suspects = dict.fromkeys(lockers) | self._unindexed
+        for other in suspects:
+            for claim in (other.kept, other.granted) if other is not holder else ():
+                if wanted.conflicts_with(claim):
+                    yield other, claim
+                    break
+        for other in self._queue:
+            if other is holder:
+                break
+            ahead = other.wanted
+            assert ahead is not None
+            if wanted.conflicts_with(ahead) and not holder.holds_against(ahead):
+                yield other, ahead
+
+    def _grant_next(self) -> None:
+        """A grant can unblock a request behind it, but none ahead of it."""
+        for holder in self._queue.copy():
+            if next(self._blockers(holder), None) is None:
+                self._grant(holder)
+
+    def _grant(self, holder: Holder) -> None:
+        claim = holder.wanted
+        assert claim is not None
+        self._dequeue(holder)
+        if not (holder.kept or holder.granted):
+            holder.since = asyncio.get_running_loop().time()
+        if holder.granted:
+            holder.granted.add(claim)
+        else:
+            holder.granted = claim
+        self._index(holder, claim)
+
+    def _enqueue(self, holder: Holder, claim: Claim) -> None:
+        if holder.wanted is None:
+            holder.wanted = claim
+            insort(self._queue, holder, key=attrgetter("rank"))
+        else:
+            holder.wanted.add(claim)
+
+    def _move(self, holder: Holder, rank: _Rank) -> None:
+        self._queue.remove(holder)
+        holder.rank = rank
+        insort(self._queue, holder, key=attrgetter("rank"))
+
+    def _dequeue(self, holder: Holder) -> None:
+        if holder.wanted is not None:
+            self._queue.remove(holder)
+            holder.wanted, holder.rank = None, _Rank(2, holder.owner.age)
+        holder.wake()
+
+    def _index(self, holder: Holder, claim: Claim) -> None:
+        self._locked |= dict.fromkeys(claim.locks, holder)
+        if claim.is_reservation or claim.links:
+            self._unindexed[holder] = None
+
+    def _unindex(self, holder: Holder) -> None:
+        for key in _locks_of(holder):
+            self._locked.pop(key, None)
+        self._unindexed.pop(holder, None)
+        holder.wake()
+
+
+def _locks_of(holder: Holder) -> Iterator[bytes]:
+    return chain(holder.kept.locks, holder.granted.locks)

@@ -1,0 +1,213 @@
+"""Claims: what a transaction asks leaders to keep other writers away from.
+
+A claim has exclusive *locks*, and a *footprint* of what its transaction will write. One that also
+has reads is a *reservation*. Two claims conflict if they share a lock, or if the footprint of one
+may meet the locks or the reads of the other. A footprint only lets transactions take turns early:
+it may miss a write, because each write is checked against the claims when it is evaluated.
+
+Keys are user keys of entities and unique keys, and adjacency prefixes, as in a read set. They are
+the keys of dictionaries, which unlike sets keep their order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import chain
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
+from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, overlap, union
+from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
+from cluster_core.graph.model.records import EDGE, record_kind, record_labels
+from cluster_core.storage import keys
+
+__all__ = ["Claim", "Image", "Keys", "claim_of_writes", "covering_keys", "group_of_key"]
+
+Keys = dict[bytes, None]
+Writes = Sequence[tuple[bytes, bytes]]
+
+KEYS_PER_READ_SET: Final = 1_000
+"""Validating so many keys takes about 4 ms."""
+
+_ADJACENCY: Final = keys.OUT + keys.IN
+_ENTRIES: Final = keys.ENTITY + keys.UNIQUE
+
+
+class Image(msgspec.Struct, array_like=True, frozen=True):
+    """An entity before or after a write, as far as predicate reads are concerned.
+
+    ``labels`` is None if it may have any. ``values`` has the index keys of some of its properties.
+    """
+
+    kind: int
+    labels: tuple[str, ...] | None = None
+    is_new: bool = False
+    values: tuple[tuple[str, bytes], ...] = ()
+
+    def may_match(self, read: PredicateRead) -> bool:
+        labels = read.labels if self.labels is None else self.labels
+        return read.admits(self.kind, labels) and all(read.allows(*pair) for pair in self.values)
+
+
+class Claim(msgspec.Struct, array_like=True):
+    """The locks, the footprint and the reads of a transaction, or a part of them."""
+
+    locks: Keys = {}
+    classes: list[PredicateRead] = []
+    """Locks on all entities with some labels, in the place of too many keys."""
+    images: list[Image] = []
+    links: Keys = {}
+    """The adjacency prefixes of the edges that are created or deleted."""
+    changed: NodeUsage | None = NO_USAGE
+    """What is changed of stored entities. None if that is not only labels and node properties."""
+    reads: Keys = {}
+    predicates: list[PredicateRead] = []
+    usage: NodeUsage | None = NO_USAGE
+    """As in a read set."""
+
+    def __bool__(self) -> bool:
+        return bool(self.locks or self.links or self.images or self.is_reservation)
+
+    @property
+    def is_reservation(self) -> bool:
+        return bool(self.reads or self.predicates or self.classes)
+
+    @property
+    def is_everywhere(self) -> bool:
+        """True if it concerns every partition."""
+        return bool(self.predicates or self.classes)
+
+    def listed(self) -> Iterator[bytes]:
+        return chain(self.locks, self.links, self.reads)
+
+    def add(self, other: Claim) -> None:
+        """Include ``other``. Its predicates replace those with the same labels and properties."""
+        self.locks |= other.locks
+        self.links |= other.links
+        self.images = list(dict.fromkeys(self.images + other.images))
+        self.changed = union(self.changed, other.changed)
+        if other.is_reservation:
+            self.reads |= other.reads
+            self.classes = _merged(self.classes, other.classes)
+            self.predicates = _merged(self.predicates, other.predicates)
+            self.usage = union(self.usage, other.usage)
+
+    def beyond(self, held: Claim) -> Claim:
+        """Return what ``held`` lacks. It is empty if that is only some of the footprint."""
+        rest = msgspec.structs.replace(
+            self,
+            locks=_without(self.locks, held.locks),
+            classes=[read for read in self.classes if read not in held.classes],
+        )
+        if union(held.usage, self.usage) == held.usage:
+            rest.reads = _without(self.reads, held.reads)
+            rest.predicates = [read for read in self.predicates if read not in held.predicates]
+        return rest if rest.locks or rest.is_reservation else Claim()
+
+    def share(self, groups: Collection[GroupId]) -> Claim:
+        """Return the part for the leader of ``groups``."""
+        prefixes = {keys.group_prefix(group) for group in groups}
+        locks, links, reads = (
+            {key: None for key in some if key[:2] in prefixes}
+            for some in (self.locks, self.links, self.reads)
+        )
+        return msgspec.structs.replace(self, locks=locks, links=links, reads=reads)
+
+    def conflicts_with(self, other: Claim) -> bool:
+        return (
+            _intersect(self.locks, other.locks)
+            or self._writes_into(other)
+            or other._writes_into(self)
+        )
+
+    def _writes_into(self, other: Claim) -> bool:
+        if self.links and _intersect(self.links, other.locks):
+            return True
+        if not other.is_reservation:
+            return False
+        is_used = overlap(self.changed, other.usage)
+        shared = self.locks.keys() & other.reads.keys()
+        if shared and (is_used or not all(map(keys.is_entity, shared))):
+            return True
+        return _intersect(self.links, other.reads) or any(
+            any(map(image.may_match, other.classes))
+            or ((is_used or image.is_new) and any(map(image.may_match, other.predicates)))
+            for image in self.images
+        )
+
+    def reserved(self) -> list[ReadSet]:
+        """Return the read sets that no other write may touch, in any partition, besides locks."""
+        read_sets = [ReadSet(0, [], [], self.classes)] if self.classes else []
+        if self.reads or self.predicates:
+            read_sets.append(_read_set(0, self.reads, self.predicates, self.usage))
+        return read_sets
+
+    def read_sets(
+        self, groups: Iterable[GroupId], since: Timestamp
+    ) -> list[tuple[GroupId, ReadSet]]:
+        """Return the locks and reads in ``groups``, as read sets that each fit one turn."""
+        read_sets = []
+        for claimed, predicates, usage in (
+            (self.locks, self.classes, None),
+            (self.reads, self.predicates, self.usage),
+        ):
+            by_group: dict[GroupId, list[bytes]] = {}
+            for key in claimed:
+                by_group.setdefault(group_of_key(key), []).append(key)
+            for group in groups if claimed or predicates else ():
+                if predicates:
+                    read_sets.append((group, ReadSet(since, [], [], predicates, usage)))
+                chunks = in_chunks(by_group.get(group, ()), KEYS_PER_READ_SET)
+                read_sets += [(group, _read_set(since, chunk, [], usage)) for chunk in chunks]
+        return read_sets
+
+
+def group_of_key(key: bytes) -> GroupId:
+    return int.from_bytes(key[:2], "big")
+
+
+def covering_keys(writes: Writes) -> Iterator[bytes]:
+    """Yield each key on which a lock excludes one of ``writes``."""
+    for key, _ in writes:
+        if key[2] in _ENTRIES:
+            yield key
+        elif key[2] in _ADJACENCY:
+            yield from (key[: keys.ADJACENCY_PREFIX], key[: -2 * ID_BYTES], key[:-ID_BYTES])
+
+
+def claim_of_writes(writes: Writes, before: Callable[[bytes], bytes], *, detaches: bool) -> Claim:
+    """Return a claim that conflicts with every claim that blocks ``writes``.
+
+    ``before(user_key)`` returns the record that a write replaces. A chunked deletion ``detaches``
+    edges that it does not list.
+    """
+    claim, images = Claim(changed=None), {Image(EDGE): None} if detaches else {}
+    for key in covering_keys(writes):
+        (claim.links if key[2] in _ADJACENCY else claim.locks)[key] = None
+    for key, value in writes:
+        for record in filter(None, (before(key), value)) if keys.is_entity(key) else ():
+            images[Image(record_kind(record), record_labels(record))] = None
+    claim.images = list(images)
+    return claim
+
+
+def _read_set(
+    since: Timestamp, read: Collection[bytes], sieves: list[PredicateRead], usage: NodeUsage | None
+) -> ReadSet:
+    entries = [key for key in read if key[2] not in _ADJACENCY]
+    return ReadSet(since, entries, [key for key in read if key[2] in _ADJACENCY], sieves, usage)
+
+
+def _intersect(first: Keys, second: Keys) -> bool:
+    return not first.keys().isdisjoint(second.keys())
+
+
+def _without(wanted: Keys, held: Keys) -> Keys:
+    return {key: None for key in wanted if key not in held} if held else wanted
+
+
+def _merged(earlier: list[PredicateRead], later: list[PredicateRead]) -> list[PredicateRead]:
+    return list({(read.kind, read.labels, *read.ranges): read for read in earlier + later}.values())

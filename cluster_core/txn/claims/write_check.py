@@ -1,0 +1,44 @@
+"""Write check: refuses the writes that meet the claim of another transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+
+from cluster_core.errors import KotobaError, Outdated
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.locking.claim_table import ClaimTable
+from cluster_core.replication.locking.claims import Claim, Writes, claim_of_writes
+
+__all__ = ["is_blocked", "needed_claim", "require_unclaimed"]
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(Claim).decode
+
+
+def require_unclaimed(
+    claims: ClaimTable,
+    evaluation: Evaluation,
+    writes: Writes,
+    owner: int,
+    *,
+    detaches: bool = False,
+) -> None:
+    """Raise Outdated with the claim that the writer needs, if another than ``owner`` blocks it."""
+    if claims.holders and claims.blocks(writes, evaluation.record, owner, detaches=detaches):
+        claim = claim_of_writes(writes, evaluation.record, detaches=detaches)
+        raise Outdated("another transaction has locked this data", claim=_encode(claim))
+
+
+def is_blocked(error: KotobaError | None) -> bool:
+    return isinstance(error, Outdated) and "claim" in error.extra
+
+
+def needed_claim(errors: Iterable[KotobaError | None]) -> Claim:
+    """Return the claim under which the writes that got these errors are no longer blocked."""
+    needed = Claim()
+    for error in errors:
+        if error is not None and is_blocked(error):
+            needed.add(_decode(error.extra["claim"]))
+    return needed
