@@ -221,7 +221,7 @@ def make_intent(
         _wait_or_die(*conflict, priority)
     else:
         evaluated = evaluate_transaction(parts, evaluation, limits, operations)
-        require_unclaimed(claims, evaluation, evaluated.writes, claimant, detaches=bool(detach))
+        require_unclaimed(claims, evaluation, evaluated.writes, claimant, detach)
         if evaluation.held:
             reader = conflicting_reader(evaluation, evaluated.writes, detach, owner)
             wait_or_die_for(reader, priority)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import traceback
-from collections.abc import Collection, Coroutine, Sequence
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from cluster_core.common.config import ClusterConfig
+from tests.simulation.checks.attempts import bounded_attempts
 from tests.simulation.checks.invariants.column_coherence import ColumnCoherence
 from tests.simulation.checks.linearizability import check
 from tests.simulation.checks.models import EntityModel
@@ -38,6 +39,7 @@ from tests.simulation.harness.eager_spans import eager_spans
 from tests.simulation.harness.forced_sharding import forced_sharding
 from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.large_statements import low_thresholds, with_small_segments
+from tests.simulation.harness.lost_claims import drop_claims
 from tests.simulation.harness.timed_slices import timed_slices
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
 
@@ -175,7 +177,8 @@ def run(
 
     Every third seed uses a short history retention, and every fifth is ``impatient``. Every seventh
     starts at the previous cluster version and upgrades, except with ``only``, ``turnover`` or
-    ``tenant``.
+    ``tenant``. With ``cypher_clients``, every second seed drops claims at random, and every fourth
+    has ``lock_waits=hold``.
 
     - ``nodes``: the number of servers. Above the replication factor, no server has all partitions.
     - ``only``: the kinds of faults to inject (``chaos.py``).
@@ -223,6 +226,8 @@ def run(
         config = replace(config, limits=HUB_LIMITS)
     if large_statements:
         config = replace(config, limits=with_small_segments(config.limits))
+    if cypher_clients and seed % 4 == 2:
+        config = replace(config, limits=replace(config.limits, lock_waits="hold"))
     if tenant:
         config = replace(config, partition_count=_NEIGHBOUR_PARTITIONS)
     banks: list[Bank] = []
@@ -274,6 +279,7 @@ def run(
         ]
         searchers.extend(search_clients_of(world, history, search_clients))
         workers += searchers
+        drops_claims = chaos and cypher_clients and seed % 2
         await _live(
             banks[0],
             watches[0],
@@ -284,6 +290,7 @@ def run(
             seconds=seconds,
             clients=clients,
             bank_clients=bank_clients,
+            on_drop=attempts.count_loss if drops_claims else None,
         )
         if edge_batch_clients:
             await EdgeBatchClient(edge_history, world, history, "inspector", attempts=30).audit()
@@ -293,6 +300,7 @@ def run(
     try:
         with (
             few_ids(ids),
+            bounded_attempts() as attempts,
             eager_cache(for_writes=True) if cached_readers else nullcontext(),
             eager_search() if search_clients else nullcontext(),
             forced_sharding(small_answers=seed % 2 == 0) if sharded else nullcontext(),
@@ -351,6 +359,7 @@ async def _live(
     seconds: float,
     clients: int,
     bank_clients: int,
+    on_drop: Callable[[], None] | None,
 ) -> None:
     world, history = bank.world, bank.history
     world.start_all()
@@ -381,6 +390,8 @@ async def _live(
     tasks += [neighbour.run(until) for neighbour in neighbours]
     if trouble is not None:
         tasks.append(trouble.run(until))
+    if on_drop is not None:
+        tasks.append(drop_claims(world, until, on_drop))
     await asyncio.gather(*tasks)
     if trouble is not None:
         await trouble.end()

@@ -43,12 +43,12 @@ class ClaimOwner(msgspec.Struct, array_like=True, frozen=True):
 
     number: int
     server: NodeId
-    began_ms: int
+    began: Timestamp
 
     @property
     def age(self) -> tuple[int, int]:
         """The smaller is the older."""
-        return self.began_ms, self.number
+        return self.began, self.number
 
 
 class Blocker(msgspec.Struct, array_like=True, frozen=True):
@@ -130,8 +130,9 @@ class ClaimTable:
     def __init__(self) -> None:
         self.holders: Final[dict[int, Holder]] = {}
         self._locked: dict[bytes, Holder] = {}
-        self._unindexed: dict[Holder, None] = {}
-        """The holders of reads or links, which ``_locked`` does not find."""
+        self._reserving: dict[Holder, None] = {}
+        self._writing: dict[Holder, None] = {}
+        """The holders of reservations, and of writes without a lock. No key leads to them."""
         self._queue: list[Holder] = []
         self._promotions = count(0, -1)
         self._committed: dict[bytes, Timestamp] = {}
@@ -143,7 +144,7 @@ class ClaimTable:
         locked, own = self._locked, self.holders.get(owner)
         if locked and any(locked[key] is not own for key in locked.keys() & covering_keys(writes)):
             return True
-        others = (holder for holder in self._unindexed if holder is not own)
+        others = (holder for holder in self._reserving if holder is not own)
         return any(holder.reserves(writes, before, detaches=detaches) for holder in others)
 
     def last_commit(self, locks: Iterable[bytes]) -> Timestamp:
@@ -229,8 +230,10 @@ class ClaimTable:
             return
         suspects: Iterable[Holder] = self.holders.values()
         if not wanted.is_reservation:
-            lockers = filter(None, map(self._locked.get, chain(wanted.locks, wanted.links)))
-            suspects = dict.fromkeys(lockers) | self._unindexed
+            lockers = filter(None, map(self._locked.get, chain(wanted.locks, wanted.writes)))
+            suspects = dict.fromkeys(
+                chain(lockers, self._reserving, self._writing if wanted.locks else ())
+            )
         for other in suspects:
             for claim in (other.kept, other.granted) if other is not holder else ():
                 if wanted.conflicts_with(claim):
@@ -282,13 +285,16 @@ class ClaimTable:
 
     def _index(self, holder: Holder, claim: Claim) -> None:
         self._locked |= dict.fromkeys(claim.locks, holder)
-        if claim.is_reservation or claim.links:
-            self._unindexed[holder] = None
+        if claim.is_reservation:
+            self._reserving[holder] = None
+        if claim.writes:
+            self._writing[holder] = None
 
     def _unindex(self, holder: Holder) -> None:
         for key in _locks_of(holder):
             self._locked.pop(key, None)
-        self._unindexed.pop(holder, None)
+        self._reserving.pop(holder, None)
+        self._writing.pop(holder, None)
         holder.wake()
 
 

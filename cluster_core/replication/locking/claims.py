@@ -21,7 +21,7 @@ from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, overlap, union
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet
-from cluster_core.graph.model.records import EDGE, record_kind, record_labels
+from cluster_core.graph.model.records import record_kind, record_labels
 from cluster_core.storage import keys
 
 __all__ = ["Claim", "Image", "Keys", "claim_of_writes", "covering_keys", "group_of_key"]
@@ -59,8 +59,8 @@ class Claim(msgspec.Struct, array_like=True):
     classes: list[PredicateRead] = []
     """Locks on all entities with some labels, in the place of too many keys."""
     images: list[Image] = []
-    links: Keys = {}
-    """The adjacency prefixes of the edges that are created or deleted."""
+    writes: Keys = {}
+    """Keys that are written without a lock, such as the adjacency prefixes of new edges."""
     changed: NodeUsage | None = NO_USAGE
     """What is changed of stored entities. None if that is not only labels and node properties."""
     reads: Keys = {}
@@ -69,7 +69,7 @@ class Claim(msgspec.Struct, array_like=True):
     """As in a read set."""
 
     def __bool__(self) -> bool:
-        return bool(self.locks or self.links or self.images or self.is_reservation)
+        return bool(self.locks or self.writes or self.images or self.is_reservation)
 
     @property
     def is_reservation(self) -> bool:
@@ -81,12 +81,12 @@ class Claim(msgspec.Struct, array_like=True):
         return bool(self.predicates or self.classes)
 
     def listed(self) -> Iterator[bytes]:
-        return chain(self.locks, self.links, self.reads)
+        return chain(self.locks, self.writes, self.reads)
 
     def add(self, other: Claim) -> None:
         """Include ``other``. Its predicates replace those with the same labels and properties."""
         self.locks |= other.locks
-        self.links |= other.links
+        self.writes |= other.writes
         self.images = list(dict.fromkeys(self.images + other.images))
         self.changed = union(self.changed, other.changed)
         if other.is_reservation:
@@ -110,11 +110,11 @@ class Claim(msgspec.Struct, array_like=True):
     def share(self, groups: Collection[GroupId]) -> Claim:
         """Return the part for the leader of ``groups``."""
         prefixes = {keys.group_prefix(group) for group in groups}
-        locks, links, reads = (
+        locks, writes, reads = (
             {key: None for key in some if key[:2] in prefixes}
-            for some in (self.locks, self.links, self.reads)
+            for some in (self.locks, self.writes, self.reads)
         )
-        return msgspec.structs.replace(self, locks=locks, links=links, reads=reads)
+        return msgspec.structs.replace(self, locks=locks, writes=writes, reads=reads)
 
     def conflicts_with(self, other: Claim) -> bool:
         return (
@@ -124,7 +124,7 @@ class Claim(msgspec.Struct, array_like=True):
         )
 
     def _writes_into(self, other: Claim) -> bool:
-        if self.links and _intersect(self.links, other.locks):
+        if self.writes and _intersect(self.writes, other.locks):
             return True
         if not other.is_reservation:
             return False
@@ -132,7 +132,7 @@ class Claim(msgspec.Struct, array_like=True):
         shared = self.locks.keys() & other.reads.keys()
         if shared and (is_used or not all(map(keys.is_entity, shared))):
             return True
-        return _intersect(self.links, other.reads) or any(
+        return _intersect(self.writes, other.reads) or any(
             any(map(image.may_match, other.classes))
             or ((is_used or image.is_new) and any(map(image.may_match, other.predicates)))
             for image in self.images
@@ -178,20 +178,17 @@ def covering_keys(writes: Writes) -> Iterator[bytes]:
             yield from (key[: keys.ADJACENCY_PREFIX], key[: -2 * ID_BYTES], key[:-ID_BYTES])
 
 
-def claim_of_writes(writes: Writes, before: Callable[[bytes], bytes], *, detaches: bool) -> Claim:
+def claim_of_writes(writes: Writes, before: Callable[[bytes], bytes]) -> Claim:
     """Return a claim that conflicts with every claim that blocks ``writes``.
 
-    ``before(user_key)`` returns the record that a write replaces. A chunked deletion ``detaches``
-    edges that it does not list.
+    It is only a footprint. So the writers that one holder has blocked all go on together.
+    ``before(user_key)`` returns the record that a write replaces.
     """
-    claim, images = Claim(changed=None), {Image(EDGE): None} if detaches else {}
-    for key in covering_keys(writes):
-        (claim.links if key[2] in _ADJACENCY else claim.locks)[key] = None
+    images: dict[Image, None] = {}
     for key, value in writes:
         for record in filter(None, (before(key), value)) if keys.is_entity(key) else ():
             images[Image(record_kind(record), record_labels(record))] = None
-    claim.images = list(images)
-    return claim
+    return Claim(images=list(images), writes=dict.fromkeys(covering_keys(writes)), changed=None)
 
 
 def _read_set(

@@ -25,7 +25,7 @@ from math import inf
 from typing import Any, Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import left_ms, within
+from cluster_core.common.deadlines import left_ms, part_way, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.metrics import LockMetrics
 from cluster_core.common.types import GroupId, NodeId, Timestamp
@@ -52,6 +52,9 @@ IDLE_S: Final = 5.0
 GRACE_S: Final = 0.25
 """A waiter that is out of patience leaves each holder this long. So a queue that moves is not
 turned into conflicts."""
+QUEUED_FRACTION: Final = 0.75
+"""Under ``yield``, a statement leaves such a queue after this part of its time. A later turn could
+be too late for it, and would delay the others."""
 POLL_S_MIN: Final = 0.025
 POLL_S_MAX: Final = 0.25
 """A waiter looks at its blockers at these intervals. Only one that holds claims can be part of a
@@ -86,7 +89,7 @@ class Claimants:
     def begin(self, number: int | None = None) -> Claimant:
         """Register a transaction until :meth:`Claimant.end`. ``number`` is cluster-wide."""
         number = next(self._numbers) if number is None else number
-        owner = ClaimOwner(number, self.router.node_id, self._clock.time_of_day_ms())
+        owner = ClaimOwner(number, self.router.node_id, self._clock.latest)
         claimant = self.running[number] = Claimant(self, owner)
         return claimant
 
@@ -123,7 +126,7 @@ class Claimant:
         self._statement = 1
         self._has_shown_locks = self._is_acquiring = self._must_resend = self._has_ended = False
         self._idle_since = inf
-        self._waiting_since = inf
+        self._waiting_since = self._gives_up_at = inf
         self._waited_s = 0.0
         self._patience_s: float | None = None
         """The waiting time that is left to the current statement, under ``yield``."""
@@ -132,6 +135,19 @@ class Claimant:
     @property
     def waited_s(self) -> float:
         return self._waited_s + max(0.0, within(0) - self._waiting_since)
+
+    @property
+    def needs_renewal(self) -> bool:
+        """True if the next :meth:`acquire` sends all claims again."""
+        return self._must_resend or self._has_moved()
+
+    def _has_moved(self) -> bool:
+        leader, known = self._router.ready_leader, self._leaders.items()
+        return any(leader(group) not in (node, None) for group, node in known)
+
+    def doubt(self) -> None:
+        """Have all claims sent again, because some may have been lost without notice."""
+        self._must_resend = True
 
     def status(self) -> Status:
         idle_ms = int(1000 * max(0.0, within(0) - self._idle_since))
@@ -221,8 +237,10 @@ class Claimant:
         began = within(0)
         if self._patience_s is None:
             self._patience_s = (deadline - began) / 2
-            self._grace_s = min(GRACE_S, self._patience_s / 2)
+            self._grace_s = min(GRACE_S, self._patience_s / 4)
         patience = began + self._patience_s if self._yields else inf
+        needs_time = self._yields and (claim.locks or claim.is_reservation)
+        self._gives_up_at = part_way(deadline, QUEUED_FRACTION) if needs_time else inf
         self._record(claim)
         self._is_acquiring = True
         try:
@@ -262,9 +280,10 @@ class Claimant:
             await self._find_leaders(self.claimed if self._must_resend else claim, deadline)
             if self._has_ended:
                 break
-            if self._must_resend or self._has_moved():
+            if self._has_moved():
+                self._note_loss()
+            if self.needs_renewal:
                 claim, self._must_resend, self._leaders = self.claimed, False, {}
-                self._asked = dict.fromkeys(self._asked, False)
             try:
                 if (
                     is_current := await self._ask_all(claim, since, patience, deadline)
@@ -275,7 +294,7 @@ class Claimant:
                     break
                 if any(self._asked.values()):
                     self._note_loss()
-                self._must_resend = True
+                self._must_resend, self._asked = True, dict.fromkeys(self._asked, False)
                 for group in self._leaders:
                     self._router.forget(group)
                 if not self._router.may_try_again(deadline):
@@ -289,12 +308,6 @@ class Claimant:
         for group in self._groups_of(claim):
             if router.ready_leader(group) is None:
                 await router.leader_for_client(group, min(deadline, within(timeout_s)))
-
-    def _has_moved(self) -> bool:
-        leader, known = self._router.ready_leader, self._leaders.items()
-        if has_moved := any(leader(group) not in (node, None) for group, node in known):
-            self._note_loss()
-        return has_moved
 
     async def _ask_all(
         self, claim: Claim, since: Timestamp, patience: float, deadline: float
@@ -378,6 +391,8 @@ class Claimant:
             for blocker in blockers
             if self._may_pass(blocker, statuses.get(blocker.owner.number), is_urgent=is_urgent)
         ]
+        if blockers and not passes and within(0) >= self._gives_up_at:
+            raise self._timed_out()
         if passes or not any(status.blockers for status in statuses.values()):
             return passes, False
         graph = await chase(rpc, statuses | {self.owner.number: self.status()}, due)

@@ -161,7 +161,7 @@ class Watch:
         """Return True if all replicas have caught up.
 
         In each group, all have applied the same, entire log. No replica is being replaced by a
-        snapshot, no intent is unresolved, and the lease of every advisory lock has ended.
+        snapshot, no intent is unresolved, and every claim and advisory lock has ended.
         """
         if any(
             node.founded is not None and node.founded.host.is_renewing for node in self._world.nodes
@@ -171,7 +171,10 @@ class Watch:
         for view in self._views():
             groups.setdefault(view.group, set()).update((view.applied, view.last_written))
             evaluation = view.replica.evaluation
-            if len(view.replica.intents) or (evaluation and evaluation.writers.held):
+            is_locked = view.replica.scope.claims.holders or (
+                evaluation and evaluation.writers.held
+            )
+            if len(view.replica.intents) or is_locked:
                 return False
         return all(len(positions) == 1 for positions in groups.values())
 

@@ -1,8 +1,8 @@
 """Cypher workload, checked for strict serializability by serial replay.
 
 Clients merge with and without a unique constraint, read one node and write another, and count what
-other clients create, in auto-commit and multi-statement transactions. They also make blind writes
-through the operations API.
+other clients create, in auto-commit and multi-statement transactions. Some statements only lock,
+and few read the property ``mark``. Clients also make blind writes through the operations API.
 
 A request with an idempotency key and an unknown outcome is retried after the run until it gets a
 response. A write without a key creates a *receipt* node, which shows whether, how often and when
@@ -54,6 +54,7 @@ class _Graph:
     """The model: the ``n`` of each cell, of nodes by label and name, and of edges by their ends."""
 
     cells: list[int] = field(default_factory=lambda: [0] * CELLS)
+    marks: list[int] = field(default_factory=lambda: [0] * CELLS)
     things: dict[tuple[Any, Any], list[int]] = field(default_factory=dict)
 
     def merge(self, key: tuple[Any, Any], n: int) -> list[int]:
@@ -69,6 +70,10 @@ class _Graph:
     def put(self, cell: int, n: int) -> list[int]:
         self.cells[cell] = n
         return [n]
+
+    def mark(self, cell: int, n: int) -> list[int]:
+        self.marks[cell] = n
+        return []
 
     def all_of(self, side: int, value: Any) -> list[int]:
         return sorted(n for key, some in self.things.items() if key[side] == value for n in some)
@@ -175,6 +180,8 @@ class CypherClient(Client):
             (f"{a} {b} SET a.n = b.n + $n", "a.n", lambda g: g.put(one, g.cells[other] + n)),
             (f"MERGE {thing} {create}", "t.n", lambda g: g.merge(named, n)),
             (f"MERGE {thing} {create}", "t.n", lambda g: g.merge(named, n)),
+            (f"{a} {b} SET a.n = coalesce(b.mark, 0)", "a.n", lambda g: g.put(one, g.marks[other])),
+            (f"{a} {b} SET a.lock = 1 REMOVE a.lock", "b.n", lambda g: [g.cells[other]]),
             (f"MATCH {thing} {delete}", "n", lambda g: g.delete(named)),
             (f"{a} {b} MERGE {edge} {create}", "t.n", lambda g: g.merge((one, other), n)),
             (f"{a} {b} MATCH {edge} {delete}", "n", lambda g: g.delete((one, other))),
@@ -237,6 +244,7 @@ class CypherClient(Client):
         one, other, tag = random.randrange(CELLS), random.randrange(CELLS), random.choice(NAMES)
         kinds: list[tuple[Operation, Callable[[_Graph], list[int]]]] = [
             (UpdateNode(cells[one], {"n": -n}), lambda g: g.put(one, -n)[:0]),
+            (UpdateNode(cells[one], {"mark": n}), lambda g: g.mark(one, n)),
             (CreateNode(("Tag",), {"name": tag, "n": n}), lambda g: g.add(("Tag", tag), n)),
             (
                 CreateEdge("NEAR", cells[one], cells[other], {"n": n}),

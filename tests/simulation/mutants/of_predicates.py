@@ -88,8 +88,8 @@ def validates_before_intents_apply(patch: pytest.MonkeyPatch) -> None:
 
 def validates_only_the_newest_version(patch: pytest.MonkeyPatch) -> None:
     """A round ignores a matching version that a later one has replaced."""
-    has_newer = read_validation._has_newer_change
-    patch.setattr(read_validation, "_has_newer_change", lambda *what: has_newer(*what[:3], False))
+    validate = read_validation._validate_predicates
+    patch.setattr(read_validation, "_validate_predicates", lambda *what: validate(*what[:3], False))
 
 
 def validates_only_the_newest_in_flight(patch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from cluster_core.replication.confirmed_leaders import Leader
 from cluster_core.txn import validation_round
 from cluster_core.txn.validation_round import ValidationRounds
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
-from tests.simulation.schedules import open_transactions, speculation
+from tests.simulation.schedules import lock_waits, open_transactions, speculation
 
 __all__ = ["MUTANTS"]
 
@@ -113,7 +113,7 @@ def trusts_an_advisory_lock(patch):
     commit = RetryLoop.commit
 
     async def unvalidated(self, store, item, keyed=None):
-        if WriteLocks(self._context, 0)._changed(store):
+        if self.locks.owner:
             store.snapshot_reader.read_tracker.read_set = lambda *_: []
             for _, write_set in item.write_sets if item else ():
                 write_set.unchanged.clear()
@@ -182,7 +182,7 @@ MUTANTS = [
     ),
     _seen_by(
         trusts_an_advisory_lock,
-        "a commit validates its reads even if it took their advisory locks",
-        open_transactions.outlast_a_lease,
+        "a commit validates its reads even if it has locked them",
+        lock_waits.pass_an_idle_holder,
     ),
 ]

@@ -71,17 +71,17 @@ def commits_without_read_set(patch: pytest.MonkeyPatch) -> None:
 
 def skips_entity_validation(patch: pytest.MonkeyPatch) -> None:
     """Validation ignores newer versions of the entities that were read."""
-    patch.setattr(read_validation, "_has_newer_entry", _nothing)
+    patch.setattr(read_validation, "_newer_entries", lambda *_: ())
 
 
 def skips_adjacency_validation(patch: pytest.MonkeyPatch) -> None:
     """Validation ignores newer entries in adjacency lists."""
-    patch.setattr(read_validation, "_has_newer_list", _nothing)
+    patch.setattr(read_validation, "_validate_lists", _nothing)
 
 
 def skips_predicate_validation(patch: pytest.MonkeyPatch) -> None:
     """Validation of predicate reads ignores changes since the snapshot."""
-    patch.setattr(read_validation, "_has_newer_change", _nothing)
+    patch.setattr(read_validation, "_require_unchanged", lambda *_, every_version: None)
 
 
 def validates_only_current_matches(patch: pytest.MonkeyPatch) -> None:
@@ -128,7 +128,7 @@ def lifts_a_constraint_under_prepared_lookups(patch: pytest.MonkeyPatch) -> None
 
 def validates_without_in_flight_writes(patch: pytest.MonkeyPatch) -> None:
     """The read set is not validated against in-flight writes."""
-    patch.setattr(read_validation, "_has_newer_in_flight", _nothing)
+    patch.setattr(read_validation, "_newer_in_flight", lambda *_: ())
 
 
 def validates_without_intents(patch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Conflict, ConstraintViolated
 from cluster_core.files.files import CsvChunk, CsvFiles
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.replication.locking.writer_queue import LEASE_S
+from cluster_core.txn.claims.claimant import GRACE_S
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import open_transactions
 from tests.simulation.schedules.open_transactions import (
@@ -238,20 +238,19 @@ def test_a_waiter_goes_on_as_soon_as_the_lock_has_ended(end):
                     await hand_over(world, group, node)
 
         ends = {"commit": holder.commit, "rollback": holder.rollback, "transfer": transfer}
-        assert await wait_of(world, third, x, ends[end]) < LEASE_S / 2
+        assert await wait_of(world, third, x, ends[end]) < GRACE_S / 2
         assert await read(node, x) == [2 if end == "commit" else 1]
 
     play(1, scenario)
 
 
-def test_readers_and_statements_that_change_nothing_do_not_wait():
+def test_a_reader_does_not_wait():
     async def scenario(world):
         _, ((node, _), (other, x), _) = await prepared(world)
         await Session(node).run(INCREMENT, x=x)
         began = world.loop.time()
         assert await Session(other).run(READ, x=x) == [[0]]
-        await Session(other).run("MATCH (x) WHERE elementId(x) = $x SET x.n = 0", x=x)
-        assert world.loop.time() - began < LEASE_S / 2
+        assert world.loop.time() - began < GRACE_S / 2
 
     play(1, scenario)
 
@@ -273,7 +272,7 @@ def test_writers_of_two_vertices_in_either_order_neither_conflict_nor_deadlock()
             return slowest
 
         clients = [count(node, *pair) for node in world.nodes for pair in [(a, b), (b, a)]]
-        assert max(await asyncio.gather(*clients)) < LEASE_S
+        assert max(await asyncio.gather(*clients)) < GRACE_S
         assert await read(world.nodes[0], a, b) == [24, 24]
 
     play(1, scenario)
@@ -286,7 +285,7 @@ def test_workers_that_claim_the_first_job_of_a_queue_take_turns():
         await prepared(world)
         jobs = "UNWIND range(1, 24) AS n CREATE (:Job {n: n, state: 'new'})"
         await world.nodes[0].ask(lambda cluster: cluster.execute_cypher(jobs))
-        await asyncio.sleep(2 * LEASE_S)
+        await asyncio.sleep(2 * GRACE_S)
 
         async def work(node):
             claimed = []
@@ -318,7 +317,7 @@ def test_a_writer_in_a_long_queue_commits_in_its_turn_or_is_refused_before(timeo
                 await session.run(INCREMENT, x=x)
             except Conflict:
                 return 0
-            await asyncio.sleep(0.7 * LEASE_S)
+            await asyncio.sleep(0.7 * GRACE_S)
             await session.commit()
             return 1
 
@@ -333,7 +332,7 @@ def test_a_writer_with_little_time_overtakes_an_idle_holder():
     async def scenario(world):
         _, ((node, _), (other, x), _) = await prepared(world)
         await Session(other).run(INCREMENT, x=x)
-        session = Session(node, timeout_ms=int(1000 * LEASE_S))
+        session = Session(node, timeout_ms=int(1000 * GRACE_S))
         await session.run(INCREMENT, x=x)
         await session.commit()
         assert await read(node, x) == [1]

@@ -8,7 +8,6 @@ from contextlib import suppress
 
 from cluster_core.errors import AlreadyExists, Conflict, RetryError
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.replication.locking.writer_queue import LEASE_S
 from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
@@ -19,7 +18,6 @@ from tests.simulation.schedules.steps import (
     at_three_leaders,
     held,
     leading,
-    read,
     set_links,
     update,
     write,
@@ -30,7 +28,6 @@ __all__ = [
     "continue_past_a_change",
     "count_from_all_servers",
     "duplicate_a_new_key",
-    "outlast_a_lease",
     "roll_back_at_a_deposed_leader",
     "roll_back_behind_an_intent",
     "roll_back_right_after_a_write",
@@ -170,22 +167,6 @@ async def duplicate_a_new_key(world):
             await node.ask(lambda cluster: cluster.execute_cypher(constraint))
         assert await is_refused(key)
         await asyncio.sleep(CLOSED_S)
-    await at_rest(world, watch, History())
-
-
-async def outlast_a_lease(world):
-    """A transaction idles until its lock has passed to another, and then commits."""
-    watch, ((node, _), (other, x), _) = await prepared(world)
-    slow, quick, committed = Session(node), Session(other), 1
-    await slow.run(INCREMENT, x=x)
-    began = world.loop.time()
-    assert await quick.run(INCREMENT, x=x) == [[1]]
-    assert 0.8 * LEASE_S < world.loop.time() - began < 1.2 * LEASE_S
-    await quick.commit()
-    with suppress(Conflict):
-        await slow.commit()
-        committed += 1
-    assert await read(node, x) == [committed]
     await at_rest(world, watch, History())
 
 

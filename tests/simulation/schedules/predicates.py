@@ -83,10 +83,10 @@ class _Search:
         return asyncio.ensure_future(self.node.ask(commit))
 
 
-async def _begin(node: SimNode, own: Digest, other: Digest, reading: str) -> Any:
+async def _begin(node: SimNode, own: Digest, other: Digest, reading: str, label: str = "") -> Any:
     async def begin(cluster: KotobaCluster) -> Any:
         transaction = cluster.begin_cypher(timeout_ms=60_000)
-        await transaction.run("MATCH (t {n: 1}) RETURN count(t)")
+        await transaction.run(f"MATCH (t{label} {{n: 1}}) RETURN count(t)")
         if reading:
             await transaction.run(reading, {"other": cid_text(other)})
         mark = "MATCH (o) WHERE elementId(o) = $own SET o.seen = true"
@@ -97,17 +97,17 @@ async def _begin(node: SimNode, own: Digest, other: Digest, reading: str) -> Any
 
 
 @asynccontextmanager
-async def searching(world: World, reading: str = "") -> AsyncIterator[_Search]:
+async def searching(world: World, reading: str = "", label: str = "") -> AsyncIterator[_Search]:
     """Run the transaction up to its commit, and check the invariants after the block.
 
-    ``reading`` is a further statement, which may read ``$other``.
+    ``reading`` is a further statement, which may read ``$other``. ``label`` narrows the search.
     """
     watch = Watch(world)
     vertices = await at_home(world)
     leaders = {group: leading(world, group)[0] for group in vertices}
     home, group = next((a, b) for a, b in permutations(leaders, 2) if leaders[a] is leaders[b])
     node, own, other = leaders[home], vertices[home], vertices[group]
-    yield _Search(node, home, own, group, other, await _begin(node, own, other, reading))
+    yield _Search(node, home, own, group, other, await _begin(node, own, other, reading, label))
     await at_rest(world, watch, History())
 
 

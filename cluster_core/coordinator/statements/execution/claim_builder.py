@@ -122,7 +122,7 @@ class ClaimBuilder:
             read = tracker.unique_entries(sorted(taken))
         if type(element) is Relationship and (element.deleted or is_new(element)):
             if with_links:
-                claim.links.update(dict.fromkeys(self._lists_of(element)))
+                claim.writes.update(dict.fromkeys(self._lists_of(element)))
             if tracker.has_lists and not element.deleted:
                 read = [*self._lists_of(element), *self._opposite_of(element)]
         claim.locks.update(dict.fromkeys(filter(tracker.has_read, read)))

@@ -177,6 +177,8 @@ class WriteLocks:
         is_small = not (_is_large(store) or _has_searched(store))
         if self.failures == 1 and (is_small or store.snapshot_reader.is_speculative):
             extent = Extent.LOCKS
+        if self._claimant is not None and self.failures > 1:
+            self._claimant.doubt()
         await self._claim(store, await self._build(store, extent), deadline, validates=False)
 
     async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
@@ -230,8 +232,11 @@ class WriteLocks:
         since = store.snapshot_reader.timestamp
         if not self._has_claims:
             return await self._queue(claim, since, deadline)
-        claim = claim.beyond(Claim() if self._claimant is None else self._claimant.claimed)
-        return not claim or await self._acquire(claim, since if validates else 0, deadline)
+        claimant = self._claimant
+        claim = claim.beyond(Claim() if claimant is None else claimant.claimed)
+        if claim or (claimant is not None and claimant.needs_renewal):
+            return await self._acquire(claim, since if validates else 0, deadline)
+        return True
 
     async def _acquire(self, claim: Claim, since: Timestamp, deadline: float) -> bool:
         with self._context.admission.waiting(self._activity):

@@ -1,0 +1,21 @@
+"""Drops claims at random and without notice, which must never cause an anomaly."""
+
+import asyncio
+import random
+
+__all__ = ["drop_claims"]
+
+_MEAN_PAUSE_S = 0.05
+
+
+async def drop_claims(world, until, on_drop):
+    """Each drop takes all that one transaction holds, or waits for, on one server."""
+    source = random.Random(f"{world.seed}/claims")
+    while world.loop.time() < until:
+        await asyncio.sleep(source.expovariate(1 / _MEAN_PAUSE_S))
+        for database in filter(None, (node.database for node in world.nodes)):
+            table = database.router.scope.claims
+            for number in [number for number in table.holders if source.random() < 0.5]:
+                world.note(f"the claims of {number} are dropped")
+                table.release(number)
+                on_drop()

@@ -1,0 +1,391 @@
+"""Mutants of claims and node usage: of their safety, of progress, and of waiting."""
+
+import asyncio
+from contextlib import nullcontext
+
+from msgspec.structs import replace
+
+from cluster_core.coordinator.statements.activity.admission import Admission
+from cluster_core.coordinator.statements.execution import transactions, write_locks, write_sets
+from cluster_core.coordinator.statements.execution.claim_builder import Extent
+from cluster_core.coordinator.statements.execution.write_locks import WriteLocks
+from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
+from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.engine import _programs
+from cluster_core.cypher.logical import node_usage
+from cluster_core.graph.evaluation import evaluate_write_set
+from cluster_core.graph.evaluation.node_usage import NO_USAGE
+from cluster_core.replication.locking.claim_table import ClaimTable
+from cluster_core.replication.locking.claims import Claim
+from cluster_core.txn import atomic, executor, participant, read_validation
+from cluster_core.txn.claims import claimant, leader
+from cluster_core.txn.claims.claimant import Claimant
+from cluster_core.txn.claims.leader import ClaimLeader
+from cluster_core.txn.claims.probes import Cycle
+from cluster_core.txn.claims.write_check import is_blocked
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
+from tests.simulation.harness.world import SIM_CONFIG
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules import lock_waits, progress
+from tests.simulation.schedules import node_usage as usage
+
+__all__ = ["MUTANTS"]
+
+
+def _nothing(*_, **__):
+    return None
+
+
+# Safety.
+
+
+def omits_a_filtered_property(patch):
+    """The usage of a statement leaves out the conditions of its patterns."""
+    fields_of = node_usage._fields_of
+    patch.setattr(
+        node_usage, "_fields_of", lambda kind: () if kind is bound_tree.Graph else fields_of(kind)
+    )
+    for cache in _programs, _programs.templates:  # programs outlive a run
+        patch.setattr(cache, "_by_text", type(cache._by_text)())
+        patch.setattr(cache, "_characters", 0)
+
+
+def omits_an_assigned_property(patch):
+    """An assignment that changes nothing does not count as a use."""
+    patch.setattr(WriteBuffer, "assigned", property(lambda _: NO_USAGE))
+
+
+def accepts_a_tombstone_as_live(patch):
+    """A new edge may have a deleted end."""
+    require = evaluate_write_set._require_unchanged
+    patch.setattr(
+        evaluate_write_set,
+        "_require_unchanged",
+        lambda part, view: require(replace(part, live=[]), view),
+    )
+
+
+def compares_only_the_newest_version(patch):
+    """A round ignores a version of a node that a later one has undone."""
+    newer = read_validation._newer_entries
+    patch.setattr(read_validation, "_newer_entries", lambda *what: newer(*what[:2], False))
+
+
+def refreshes_by_names(patch):
+    """A transaction keeps whole records on a later snapshot if their used parts are current."""
+    read_set_of = transactions._read_set_of
+
+    def by_names(store):
+        return [
+            (group, replace(reads, usage=store.node_usage)) for group, reads in read_set_of(store)
+        ]
+
+    patch.setattr(transactions, "_read_set_of", by_names)
+
+
+def sends_live_ends_to_older_servers(patch):
+    """Write sets have their new field at any cluster version."""
+    patch.setattr(write_sets, "CLAIMS", 0)
+
+
+# Progress.
+
+
+def lets_operations_pass_claims(patch):
+    """A single-partition operation is not checked against claims."""
+    patch.setattr(executor, "require_unclaimed", _nothing)
+
+
+def lets_creations_pass_claims(patch):
+    """Nor is one that creates a node."""
+    patch.setattr(executor, "require_unclaimed", _nothing)
+
+
+def lets_statements_pass_claims(patch):
+    """Nor is a single-partition transaction."""
+    patch.setattr(atomic, "require_unclaimed", _nothing)
+
+
+def lets_prepares_pass_claims(patch):
+    """Nor is a distributed one."""
+    patch.setattr(participant, "require_unclaimed", _nothing)
+
+
+def lets_bundles_pass_claims(patch):
+    """Nor is a bundle of edges."""
+    patch.setattr(participant, "_is_held", lambda *_: False)
+
+
+def takes_its_snapshot_before_the_grant(patch):
+    """The next attempt starts while its claims are still being acquired."""
+
+    async def late(self, store, deadline):
+        claim = await self._build(store, Extent.READS)
+        before_commit = self.before_commit
+
+        async def claim_then_lock(store, deadline):
+            await self._claim(store, claim, deadline, validates=False)
+            return await before_commit(store, deadline)
+
+        self.before_commit = claim_then_lock
+
+    patch.setattr(WriteLocks, "after_failure", late)
+
+
+def ignores_pending_intents(patch):
+    """A grant does not wait for the writes that were prepared before it."""
+    patch.setattr(leader, "conflicting_writer", _nothing)
+
+
+def reserves_no_predicates(patch):
+    """A reservation holds back the updates of listed keys, but no inserts."""
+    reserved = Claim.reserved
+    patch.setattr(
+        Claim, "reserved", lambda self: reserved(replace(self, predicates=[], classes=[]))
+    )
+
+
+def renews_its_age(patch):
+    """Each request is as young as if its transaction had just begun."""
+    request = Claimant._request
+
+    def renewed(self, node, claim, **options):
+        sent = request(self, node, claim, **options)
+        return replace(sent, owner=replace(self.owner, began=self._claimants._clock.latest))
+
+    patch.setattr(Claimant, "_request", renewed)
+
+
+def never_widens(patch):
+    """Each attempt reserves only what the earlier ones have read."""
+    patch.setattr(write_locks, "_EXTENTS", (Extent.READS,) * 4)
+
+
+def reserves_only_at_the_commit(patch):
+    """A large statement of an explicit transaction responds without a reservation."""
+    patch.setattr(write_locks, "PRECAUTIONS_MAX", 0)
+
+
+# Waiting.
+
+
+def waits_with_its_intents(patch):
+    """A transaction that a claim has blocked keeps the intents that it has prepared."""
+    abort = TwoPhaseCommit._abort
+
+    def keeping(self, transaction):
+        if not is_blocked(transaction.error):
+            abort(self, transaction)
+
+    patch.setattr(TwoPhaseCommit, "_abort", keeping)
+
+
+def waits_with_its_slot(patch):
+    """A statement that waits for a lock counts as running."""
+    patch.setattr(Admission, "waiting", lambda *_: nullcontext())
+
+
+def keeps_its_snapshot_after_a_lock(patch):
+    """A lock that is free says nothing of the commits of its earlier holders."""
+    patch.setattr(ClaimTable, "last_commit", lambda *_: 0)
+
+
+def aborts_without_a_cycle(patch):
+    """A transaction gives way whenever its blocker waits too."""
+    patch.setattr(claimant, "cycle_to_break", lambda *_: Cycle(0, is_kept=True))
+
+
+def keeps_the_claims_of_the_dead(patch):
+    """No claim is revoked, whatever a probe finds."""
+
+    async def keep(self, number):
+        await asyncio.sleep(0)
+
+    patch.setattr(ClaimLeader, "_revoke", keep)
+
+
+def holds_for_an_idle_transaction(patch):
+    """Under ``yield``, a waiter does not pass a holder for being idle."""
+    patch.setattr(claimant, "IDLE_S", 3_600)
+
+
+def holds_until_the_timeout(patch):
+    """Under ``yield``, a waiter does not pass a holder that is busy."""
+    may_pass = Claimant._may_pass
+    patch.setattr(
+        Claimant, "_may_pass", lambda self, *what, is_urgent: may_pass(self, *what, is_urgent=False)
+    )
+
+
+def _seen_by(broken, rule, schedule, message, *, checker="schedule", config=SIM_CONFIG):
+    return Mutant(
+        broken=broken,
+        area="Claims",
+        rule=rule,
+        scenario=Everywhere(schedule, config),
+        checker=checker,
+        message=message,
+        within=3,
+    )
+
+
+_CHECKED = "every write is checked against claims"
+
+MUTANTS = [
+    _seen_by(
+        omits_a_filtered_property,
+        "a property that filters is used",
+        usage.filter_by_an_unassigned_property,
+        "stale value",
+    ),
+    _seen_by(
+        omits_an_assigned_property,
+        "a property that is assigned is used",
+        usage.assign_the_stored_value,
+        "no effect",
+    ),
+    _seen_by(
+        accepts_a_tombstone_as_live,
+        "the ends of a new edge exist",
+        usage.link_to_a_deleted_node,
+        "without an end",
+        checker="transaction atomicity",
+    ),
+    _seen_by(
+        compares_only_the_newest_version,
+        "a round compares every version of a node",
+        usage.change_and_restore_a_used_property,
+        "was read at",
+        checker="read set stability",
+    ),
+    _seen_by(
+        refreshes_by_names,
+        "a refresh validates whole records",
+        usage.write_back_after_a_refresh,
+        "update is lost",
+    ),
+    _seen_by(
+        sends_live_ends_to_older_servers,
+        "a new field waits for its cluster version",
+        usage.link_during_an_upgrade,
+        "older leader",
+    ),
+    _seen_by(
+        lets_operations_pass_claims,
+        _CHECKED,
+        progress.migrate_beside_updates,
+        "attempts failed",
+        checker="attempts",
+    ),
+    _seen_by(
+        lets_creations_pass_claims,
+        _CHECKED,
+        progress.aggregate_beside_creations,
+        "attempts failed",
+        checker="attempts",
+    ),
+    _seen_by(
+        lets_statements_pass_claims,
+        _CHECKED,
+        progress.aggregate_beside_statements,
+        "attempts failed",
+        checker="attempts",
+    ),
+    _seen_by(
+        lets_prepares_pass_claims,
+        _CHECKED,
+        progress.aggregate_beside_transactions,
+        "attempts failed",
+        checker="attempts",
+    ),
+    _seen_by(
+        lets_bundles_pass_claims,
+        _CHECKED,
+        progress.count_beside_bundles,
+        "attempts failed",
+        checker="attempts",
+    ),
+    _seen_by(
+        takes_its_snapshot_before_the_grant,
+        "a reservation precedes the snapshot",
+        progress.aggregate_beside_creations,
+        "took 3 attempts",
+    ),
+    _seen_by(
+        ignores_pending_intents,
+        "a grant waits out prepared writes",
+        progress.reserve_behind_an_intent,
+        "precedes a prepared write",
+    ),
+    _seen_by(
+        reserves_no_predicates,
+        "a reserved search holds back inserts",
+        progress.aggregate_beside_creations,
+        "attempts failed",
+        checker="attempts",
+    ),
+    _seen_by(
+        renews_its_age,
+        "a transaction keeps its age",
+        lock_waits.serve_the_oldest_first,
+        "younger waiter",
+    ),
+    _seen_by(
+        never_widens,
+        "the last attempt reserves the database",
+        progress.read_elsewhere_in_each_attempt,
+        "attempts failed",
+        checker="attempts",
+    ),
+    _seen_by(
+        reserves_only_at_the_commit,
+        "a large statement reserves before it responds",
+        progress.aggregate_in_a_transaction,
+        "commit conflicts",
+    ),
+    _seen_by(
+        waits_with_its_intents,
+        "a waiter holds no intents",
+        lock_waits.read_beside_a_blocked_transaction,
+        "a read waits",
+    ),
+    _seen_by(
+        waits_with_its_slot,
+        "a waiter holds no statement slot",
+        lock_waits.read_beside_many_waiters,
+        "all slots",
+        config=lock_waits.TWO_SLOTS,
+    ),
+    _seen_by(
+        keeps_its_snapshot_after_a_lock,
+        "a holder sees what its predecessors wrote",
+        lock_waits.lock_one_node_to_change_another,
+        "misses",
+    ),
+    _seen_by(
+        aborts_without_a_cycle,
+        "only a cycle aborts a waiter",
+        lock_waits.wait_in_a_chain,
+        "did not wait",
+        config=lock_waits.HOLD,
+    ),
+    _seen_by(
+        keeps_the_claims_of_the_dead,
+        "a dead server's claims end",
+        lock_waits.outlive_a_holder,
+        "dead server",
+        config=lock_waits.HOLD,
+    ),
+    _seen_by(
+        holds_for_an_idle_transaction,
+        "a waiter passes an idle holder",
+        lock_waits.pass_an_idle_holder,
+        "not passed",
+    ),
+    _seen_by(
+        holds_until_the_timeout,
+        "a waiter passes any holder before its timeout",
+        lock_waits.pass_a_busy_holder,
+        "write fails",
+    ),
+]
