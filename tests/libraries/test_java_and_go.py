@@ -3,6 +3,8 @@
 With the argument ``check``, a program asserts its own results. With ``write``, two writers each
 save orders with their invoices until standard input closes, and print ``acknowledged
 PROGRAM/WRITER/NUMBER`` for each. An error that a failover does not explain ends the program.
+With ``lock``, the Spring application checks concurrent ``@Transactional`` methods that rely on
+write locks. That also runs against a real Neo4j, which confirms the expected results.
 """
 
 import os
@@ -19,6 +21,7 @@ from neo4j import GraphDatabase
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT
+from tests.neo4j_server import real_neo4j
 from tests.prerequisites import require
 from tests.waiting import eventually
 
@@ -38,6 +41,7 @@ JAVA_PROGRAMS = {
     "spring4": ("boot4", "shop.Main"),
 }
 """The Maven module and the main class of each."""
+SPRING_PROGRAMS = ("spring3", "spring4")
 
 
 def run(command, **options):
@@ -115,6 +119,19 @@ def test_a_java_program_works(java, cluster, name):
 
 def test_the_go_program_works(go, cluster):
     run([*go["golang"], "check"], env=new_login(cluster, "golang", "golang"), timeout=WITHIN_S)
+
+
+@pytest.mark.parametrize("name", SPRING_PROGRAMS)
+def test_concurrent_transactional_methods_need_no_retry(java, cluster, name):
+    login = new_login(cluster, f"{name}locks", f"{name}locks")
+    run([*java[name], "lock"], env=login, timeout=WITHIN_S)
+
+
+def test_concurrent_transactional_methods_need_no_retry_on_neo4j(java, tmp_path):
+    with real_neo4j(tmp_path) as server:
+        login = {"ADDRESS": server.address, "USERNAME": "neo4j", "PASSWORD": PASSWORD}
+        for name in SPRING_PROGRAMS:
+            run([*java[name], "lock"], env=login, timeout=WITHIN_S)
 
 
 class Writers(ExitStack):

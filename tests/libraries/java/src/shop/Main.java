@@ -23,17 +23,23 @@ import shop.Model.Order;
 @EnableReactiveNeo4jRepositories(considerNestedRepositories = true)
 public class Main {
     public static void main(String[] arguments) throws IOException {
-        var context = new SpringApplicationBuilder(Main.class)
+        var application = new SpringApplicationBuilder(Main.class)
                 .properties(
                         "spring.neo4j.uri=neo4j://${ADDRESS}",
                         "spring.neo4j.authentication.username=${USERNAME}",
                         "spring.neo4j.authentication.password=${PASSWORD}",
-                        "spring.neo4j.security.encrypted=true",
-                        "spring.neo4j.security.trust-strategy=trust-custom-ca-signed-certificates",
-                        "spring.neo4j.security.cert-file=${CA_FILE}",
                         "spring.main.banner-mode=off",
-                        "logging.level.root=error")
-                .run();
+                        "logging.level.root=error");
+        if (System.getenv("CA_FILE") != null) {
+            application.properties(
+                    "spring.neo4j.security.encrypted=true",
+                    "spring.neo4j.security.trust-strategy=trust-custom-ca-signed-certificates",
+                    "spring.neo4j.security.cert-file=${CA_FILE}");
+        }
+        var context = application.run();
+        if (arguments[0].equals("lock")) {
+            System.exit(context.getBean(LockingChecks.class).run());
+        }
         if (arguments[0].equals("write")) {
             var orders = context.getBean(Repositories.Orders.class);
             var reactiveOrders = context.getBean(Repositories.ReactiveOrders.class);
