@@ -26,6 +26,7 @@ nav:
       - use/export.md
       - use/load-csv.md
       - use/cypher.md
+      - use/transactions.md
       - use/slow-queries.md
       - use/cypher-functions.md
       - use/procedures.md
