@@ -92,6 +92,13 @@ def test_settings_reach_the_database_configuration() -> None:
     assert config.limits.timeout_ms == 70
 
 
+def test_lock_waits_is_one_of_two_words(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KOTOBA_LOCK_WAITS", "hold")
+    assert load_settings(NodeSettings, {}).cluster_config().limits.lock_waits == "hold"
+    with pytest.raises(SettingError, match="--lock-waits"):
+        load_settings(NodeSettings, {"lock_waits": "wait"})
+
+
 def test_every_limit_is_a_setting() -> None:
     assert {one.name for one in fields(LimitConfig)} <= NodeSettings.model_fields.keys()
 
@@ -126,6 +133,7 @@ def test_a_core_setting_reaches_its_configuration_field(setting) -> None:
         "zone": "eu/1",
         "role": "witness",
         "bolt_read_consistency": "read_your_writes",
+        "lock_waits": "hold",
         "backup_targets": ("/backups",),
         "consistency_check_share": 0.5,
         "import_dir": "/import",
