@@ -233,11 +233,20 @@ async def test_the_size_of_a_value_can_be_raised() -> None:
         assert (await node.execute_cypher(statement, {"vector": [0.5] * 1_536})).rows == [[5000]]
 
 
-async def test_a_conflict_names_the_limit_on_validated_changes(cluster, monkeypatch) -> None:
+async def test_changes_beyond_the_limit_of_one_step_are_still_validated(
+    cluster, monkeypatch
+) -> None:
     monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
+    others = "UNWIND range(1, 20) AS i CREATE (:Other)"
     transaction = cluster.begin_cypher()
     await transaction.run("MERGE (:Searched {n: 1})")
-    await cluster.execute_cypher("UNWIND range(1, 20) AS i CREATE (:Other)")
-    with pytest.raises(Conflict, match="unique constraint") as caught:
+    await cluster.execute_cypher(others)
+    await transaction.commit()
+
+    transaction = cluster.begin_cypher()
+    await transaction.run("MATCH (n:Counted) RETURN count(n)")
+    for statement in (others, "CREATE (:Counted)", others):
+        await cluster.execute_cypher(statement)
+    with pytest.raises(Conflict, match="created a :Counted node"):  # noqa: PT012
+        await transaction.run("CREATE (:Total)")
         await transaction.commit()
-    check_bound(caught.value, "validated_changes_max")
