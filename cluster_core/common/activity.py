@@ -19,6 +19,7 @@ __all__ = [
     "Termination",
     "TerminationOutcome",
     "database_of_transaction",
+    "transaction_id",
 ]
 
 DATABASE: Final = "neo4j"
@@ -88,10 +89,24 @@ class RunningTransaction(msgspec.Struct, frozen=True, kw_only=True):
     changes: int
     """Nodes and edges created, changed or deleted."""
     committed_batches: int
+    blocked_by: list[str] = []
+    """The transactions whose locks it or its batches wait for. One may be a JSON write."""
+    lock_count: int = 0
+    """Locks that it holds or waits for."""
+    waited_ms: int = 0
+    """Time that it and its batches have waited for locks."""
+    statement_lock_count: int = 0
+    """The part of `lock_count` that the current statement has added."""
+    statement_waited_ms: int = 0
+    """The part of `waited_ms` that the current statement has added."""
 
     @property
     def database(self) -> str:
         return database_of_transaction(self.id)
+
+
+def transaction_id(database: str, number: int) -> str:
+    return f"{database}-transaction-{number}"
 
 
 def database_of_transaction(id: str) -> str:

@@ -14,7 +14,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Final
+from typing import Any, Final
 from unittest.mock import patch
 
 from cluster_core.cluster import KotobaCluster
@@ -67,7 +67,7 @@ async def fuzz(run: Callable[[random.Random], Awaitable[None]], *, cases: int) -
 
 
 @asynccontextmanager
-async def serving(*, keys: bool) -> AsyncIterator[tuple[KotobaCluster, str]]:
+async def serving(*, keys: bool, **limits: Any) -> AsyncIterator[tuple[KotobaCluster, str]]:
     """Yield an in-process one-server cluster and its HTTP address. It also serves Bolt."""
     address, bolt_address = (f"127.0.0.1:{port}" for port in free_ports(2))
     transport = HttpTransport(random=random.Random(0))
@@ -77,6 +77,7 @@ async def serving(*, keys: bool) -> AsyncIterator[tuple[KotobaCluster, str]]:
             key_requests_per_s_max=1 << 30,
             key_bytes_per_s_max=1 << 40,
             key_idempotency_max=1 << 30,
+            **limits,
         ),
         keys=KeyConfig(admin=digest_of(KEY) if keys else b"", password_cost=2),
     )

@@ -740,6 +740,16 @@ class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):
     changes: int
     """Nodes and edges created, changed or deleted."""
     committed_batches: int
+    blocked_by: list[str] | None = None
+    """The transactions whose locks it or its batches wait for. One may be a JSON write."""
+    lock_count: int | None = None
+    """Locks that it holds or waits for."""
+    waited_ms: int | None = None
+    """Time that it and its batches have waited for locks."""
+    statement_lock_count: int | None = None
+    """The part of ``lock_count`` that the current statement has added."""
+    statement_waited_ms: int | None = None
+    """The part of ``waited_ms`` that the current statement has added."""
 
     def __post_init__(self) -> None:
         force_setattr(self, "metadata", value_from_json(self.metadata))

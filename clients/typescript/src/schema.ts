@@ -5050,6 +5050,39 @@ export interface components {
              * Format: int64
              */
             committed_batches: number;
+            /**
+             * Blocked By
+             * @description The transactions whose locks it or its batches wait for. One may be a JSON write.
+             */
+            blocked_by?: string[];
+            /**
+             * Lock Count
+             * Format: int64
+             * @description Locks that it holds or waits for.
+             * @default 0
+             */
+            lock_count?: number;
+            /**
+             * Waited Ms
+             * Format: int64
+             * @description Time that it and its batches have waited for locks.
+             * @default 0
+             */
+            waited_ms?: number;
+            /**
+             * Statement Lock Count
+             * Format: int64
+             * @description The part of `lock_count` that the current statement has added.
+             * @default 0
+             */
+            statement_lock_count?: number;
+            /**
+             * Statement Waited Ms
+             * Format: int64
+             * @description The part of `waited_ms` that the current statement has added.
+             * @default 0
+             */
+            statement_waited_ms?: number;
         };
         /**
          * RunningTransactions

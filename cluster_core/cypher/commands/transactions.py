@@ -25,6 +25,24 @@ def _duration(milliseconds: int | None) -> Duration | None:
     return None if milliseconds is None else Duration(nanos=milliseconds * 1_000_000)
 
 
+def _status(transaction: RunningTransaction) -> str:
+    if transaction.blocked_by and transaction.state != "terminated":
+        return f"Blocked by: [{', '.join(transaction.blocked_by)}]"
+    return _STATUS.get(transaction.state, "Running")
+
+
+def _statement_status(transaction: RunningTransaction) -> str:
+    if not transaction.statement:
+        return ""
+    return "waiting" if transaction.blocked_by else "running"
+
+
+def _resource_information(transaction: RunningTransaction) -> Datum:
+    if not transaction.blocked_by:
+        return {}
+    return {"blockedBy": transaction.blocked_by, "waitTimeMillis": transaction.statement_waited_ms}
+
+
 def _constant(value: Datum, *names: str) -> _Columns:
     return dict.fromkeys(names, lambda _: value)
 
@@ -38,7 +56,7 @@ DEFAULT_COLUMNS: Final[_Columns] = {
     "username": attrgetter("username"),
     "currentQuery": lambda it: it.statement or "",
     "startTime": attrgetter("started_at"),
-    "status": lambda it: _STATUS.get(it.state, "Running"),
+    "status": _status,
     "elapsedTime": lambda it: _duration(it.elapsed_ms),
 }
 """The columns of ``SHOW TRANSACTIONS`` without ``YIELD``."""
@@ -51,7 +69,7 @@ _COLUMNS: Final[_Columns] = {
     "protocol": attrgetter("protocol"),
     "currentQueryStartTime": lambda it: it.statement_started_at or "",
     "currentQueryElapsedTime": lambda it: _duration(it.statement_elapsed_ms),
-    "currentQueryStatus": lambda it: "running" if it.statement else "",
+    "currentQueryStatus": _statement_status,
     "statusDetails": attrgetter("details"),
     # Not in Neo4j.
     "server": attrgetter("server"),
@@ -61,11 +79,13 @@ _COLUMNS: Final[_Columns] = {
         "changes": it.changes,
         "committedBatches": it.committed_batches,
     },
-    # Advisory locks are not reported, and there is no page cache.
-    **_constant({}, "resourceInformation"),
-    **_constant(Duration(), "waitTime"),
-    "currentQueryWaitTime": lambda it: Duration() if it.statement else None,
-    **_constant(0, "activeLockCount", "currentQueryActiveLockCount"),
+    # Locks.
+    "resourceInformation": _resource_information,
+    "waitTime": lambda it: _duration(it.waited_ms),
+    "currentQueryWaitTime": lambda it: _duration(it.statement_waited_ms if it.statement else None),
+    "activeLockCount": attrgetter("lock_count"),
+    "currentQueryActiveLockCount": attrgetter("statement_lock_count"),
+    # There is no page cache.
     **_constant(0, "pageHits", "pageFaults", "currentQueryPageHits", "currentQueryPageFaults"),
     # Not recorded.
     **_constant([], "indexes"),

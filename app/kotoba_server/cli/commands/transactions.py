@@ -21,18 +21,33 @@ def show(url: str, *, as_json: bool) -> None:
     if as_json:
         print_json(answer)
         return
-    outermost = [one for one in answer["transactions"] if one["outer_id"] is None]
-    print("\n\n".join(map(_described, outermost)) or "no transactions are running")
+    outer_ids = {one["id"]: one["outer_id"] for one in answer["transactions"]}
+    outermost = [
+        _described(one, outer_ids) for one in answer["transactions"] if not one["outer_id"]
+    ]
+    print("\n\n".join(outermost) or "no transactions are running")
     if answer["unreachable"]:
         print(f"no response from {', '.join(answer['unreachable'])}", file=sys.stderr)
 
 
-def _described(one: dict[str, Any]) -> str:
+def _described(one: dict[str, Any], outer_ids: dict[str, str | None]) -> str:
     elapsed = f"{one['elapsed_ms'] / 1000:,.1f} s"
     head = (one["id"], one["state"], elapsed, one["server"], one["username"], one["client_address"])
     counters = (f"{name.replace('_', ' ')} {one[name]:,}" for name in _COUNTERS if one[name])
-    lines = (one["statement"], ", ".join(counters), one["details"])
+    lines = (one["statement"], ", ".join(counters), _locks(one, outer_ids), one["details"])
     return "\n  ".join(["  ".join(filter(None, head)), *map(printable, filter(None, lines))])
+
+
+def _locks(one: dict[str, Any], outer_ids: dict[str, str | None]) -> str:
+    """Batches are not printed, so one that blocks is named by its statement's transaction."""
+    parts = []
+    if blockers := [outer_ids.get(blocker) or blocker for blocker in one.get("blocked_by", ())]:
+        parts.append(f"blocked by {' and '.join(dict.fromkeys(blockers))}")
+    if count := one.get("lock_count"):
+        parts.append(f"locks {count:,}")
+    if waited_ms := one.get("waited_ms"):
+        parts.append(f"waited {waited_ms / 1000:,.1f} s")
+    return ", ".join(parts)
 
 
 def printable(text: str) -> str:

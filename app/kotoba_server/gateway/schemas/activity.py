@@ -21,6 +21,11 @@ class RunningTransaction(ResponseModel):
     started_at: InstantText
     parameters: dict[str, JsonValue]
     statement_started_at: InstantText | None
+    blocked_by: list[str] = Field(default_factory=list)
+    lock_count: int = 0
+    waited_ms: int = 0
+    statement_lock_count: int = 0
+    statement_waited_ms: int = 0
 
 
 class RunningTransactions(ResponseModel):

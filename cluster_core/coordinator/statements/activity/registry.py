@@ -25,6 +25,7 @@ from cluster_core.common.activity import (
     ClientInfo,
     RunningTransaction,
     TerminationOutcome,
+    transaction_id,
 )
 from cluster_core.common.cancellation import Timeout, Timers
 from cluster_core.common.hlc import first_of_ms, rfc3339
@@ -99,6 +100,8 @@ class ActivityRegistry:
         """Register a transaction, until :meth:`Activity.end`."""
         activity = Activity(self, client, database, outer)
         self.running[activity.number] = activity
+        if outer is not None:
+            outer.batches += (activity,)
         return activity
 
     def drop_database(self, database: str) -> None:
@@ -157,6 +160,10 @@ class Activity:
     """Its claims, once it has asked for any."""
     lock_waits = 0
     """The number of its own and its batches' requests for claims that are under way."""
+    batches: tuple[Activity, ...] = ()
+    """Its running batches."""
+    _ended_batches_waited_s = 0.0
+    _locks_before_statement: tuple[int, float] = (0, 0.0)
 
     def __init__(
         self, registry: ActivityRegistry, client: ClientInfo, database: str, outer: Activity | None
@@ -177,7 +184,7 @@ class Activity:
 
     @property
     def id(self) -> str:
-        return f"{self.database}-transaction-{self.number}"
+        return transaction_id(self.database, self.number)
 
     @property
     def outermost(self) -> Activity:
@@ -199,6 +206,8 @@ class Activity:
         self.is_administration = self.client.is_admin and "access" not in needed
         steady_s = self._registry.clock.steady_s
         self._statement_began_s = steady_s()
+        if self.claimant is not None:
+            self._locks_before_statement = self._locks()
         self.journal = Activity.journal
         self.usage = Usage(statement.program.fingerprint, statement.now_ms, steady_s)
         return self.usage
@@ -251,6 +260,9 @@ class Activity:
 
     def end(self) -> None:
         self._registry.running.pop(self.number, None)
+        if (outer := self._outer) is not None:
+            outer.batches = tuple(batch for batch in outer.batches if batch is not self)
+            outer._ended_batches_waited_s += self._locks()[1]
         # All of these refer back to this object.
         self._attempt = self._is_stalled = self.on_terminate = self._scope = None
 
@@ -321,6 +333,8 @@ class Activity:
     def describe(self) -> RunningTransaction:
         client, owner = self.client, self._outer or self
         statement, (scanned, changes) = owner._statement, self._progress()
+        lock_count, waited_s = self._locks()
+        count_before, waited_before_s = self._locks_before_statement
         return RunningTransaction(
             id=self.id,
             outer_id=None if self._outer is None else self._outer.id,
@@ -343,7 +357,27 @@ class Activity:
             rows=self.rows,
             changes=changes,
             committed_batches=self.committed_batches,
+            blocked_by=self._blocked_by(),
+            lock_count=lock_count,
+            waited_ms=int(1000 * waited_s),
+            statement_lock_count=max(0, lock_count - count_before) if statement else 0,
+            statement_waited_ms=int(1000 * max(0, waited_s - waited_before_s)) if statement else 0,
         )
+
+    def _claimants(self) -> list[Claimant]:
+        return [one.claimant for one in (self, *self.batches) if one.claimant is not None]
+
+    def _locks(self) -> tuple[int, float]:
+        """Return the number of locks and the seconds waited, with those of its batches."""
+        claimants = self._claimants()
+        waited_s = self._ended_batches_waited_s + sum(one.waited_s for one in claimants)
+        return sum(len(one.claimed.locks) for one in claimants), waited_s
+
+    def _blocked_by(self) -> list[str]:
+        """Return the ids of the blockers. A statement is not blocked by its own batches."""
+        numbers = {blocker.owner.number for one in self._claimants() for blocker in one.blockers}
+        numbers -= {batch.number for batch in self.batches}
+        return [transaction_id(self.database, number) for number in sorted(numbers)]
 
     def _state(self) -> Literal["running", "idle", "committing", "terminated"]:
         if self.is_committing:
