@@ -7,10 +7,21 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 
 from kotoba_client import Client, KotobaError
-from tests.dashboard.visit import Visitor, button, drawn, eventually, expect, place_of, run, write
+from tests.dashboard.visit import (
+    Visitor,
+    button,
+    drawn,
+    eventually,
+    expect,
+    look,
+    place_of,
+    run,
+    write,
+)
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -159,6 +170,29 @@ def test_a_statement_on_another_server_is_listed_and_stopped(page, cluster):
         expect(page.get_by_text("No statement is running")).to_be_visible()
         with pytest.raises(KotobaError, match="terminated"):
             outcome.result()
+
+
+def test_a_blocked_statement_names_its_blocker_and_goes_on_when_that_is_stopped(page, cluster):
+    lock, pause = "MATCH (n:Isle) SET n._lock = true REMOVE n._lock", "CALL apoc.util.sleep(50000)"
+    page.get_by_role("link", name="Activity").click()
+    with (
+        httpx.Client(base_url=cluster.urls[1], timeout=60) as http,
+        Client(cluster.urls[2]) as db,
+        ThreadPoolExecutor() as pool,
+    ):
+        holder = http.post("/v1/cypher/transactions", json={}).json()["id"]
+        http.post("/v1/cypher", json={"statement": lock, "transaction": holder}).raise_for_status()
+        # An idle holder would be passed.
+        pool.submit(http.post, "/v1/cypher", json={"statement": pause, "transaction": holder})
+        outcome = pool.submit(db.cypher, lock)
+        blocked, holding = (page.get_by_role("row", name=text) for text in (lock, pause))
+        expect(blocked.get_by_role("cell", name=f"blocked by …{holder[-6:]}")).to_be_visible()
+        expect(holding).to_contain_text(holder[-6:])
+        expect(holding.get_by_role("button", name="Stop")).to_be_in_viewport(ratio=1)
+        look(page, "a blocked statement")
+        holding.get_by_role("button", name="Stop").click()
+        outcome.result()
+        expect(page.get_by_text("No statement is running")).to_be_visible()
 
 
 def test_leaving_a_picture_just_after_a_resize_raises_no_error(page):

@@ -14,7 +14,7 @@ import { poll } from "../poll.js";
 
 const EVERY_MS = 1_000;
 const COLUMNS = ["Statement", "Server", "Client", "State"];
-const MEASURES = ["Time", "Read", "Changes"];
+const MEASURES = ["Time", "Waited", "Locks", "Read", "Changes"];
 
 export function Running() {
   const listed = useSignal<RunningTransactions | undefined>(undefined);
@@ -77,17 +77,36 @@ export function Running() {
   );
 }
 
+function seconds(ms: number): string {
+  return `${(ms / 1_000).toFixed(1)} s`;
+}
+
+/** The last digits of a transaction's id, which is too wide for the table. */
+function ShortId({ id }: { id: string }) {
+  return <div title={id}>…{id.slice(-6)}</div>;
+}
+
 function Row({ transaction, onStop }: { transaction: RunningTransaction; onStop: () => void }) {
   const { id, statement, server, username, protocol, client_address, state } = transaction;
+  const { blocked_by = [], lock_count = 0, waited_ms = 0 } = transaction;
+  const isBlocked = blocked_by.length > 0 && state !== "terminated";
   return (
     <tr>
       <th scope="row" title={id}>
         <code>{statement ?? "(between statements)"}</code>
+        <div class="quiet">
+          <ShortId id={id} />
+        </div>
       </th>
       <td>{server}</td>
       <td>{[username, protocol, client_address].filter(Boolean).join(" · ")}</td>
-      <td>{state}</td>
-      <td class="number">{(transaction.elapsed_ms / 1_000).toFixed(1)} s</td>
+      <td>
+        {isBlocked ? <span class="wrong">blocked by</span> : state}
+        {isBlocked && blocked_by.map((blocker) => <ShortId key={blocker} id={blocker} />)}
+      </td>
+      <td class="number">{seconds(transaction.elapsed_ms)}</td>
+      <td class="number">{seconds(waited_ms)}</td>
+      <td class="number">{number(lock_count)}</td>
       <td class="number">{number(transaction.scanned)}</td>
       <td class="number">{number(transaction.changes)}</td>
       <td>
