@@ -156,3 +156,4 @@ class ServerMetrics(NamedTuple):
     search: SearchMetrics = SearchMetrics()
     memory: MemoryMetrics = MemoryMetrics()
     databases: DatabaseMetrics | None = None
+    locks: LockMetrics = LockMetrics()

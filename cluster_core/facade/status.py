@@ -104,6 +104,7 @@ class StatusApi(FacadeBase):
             tasks=node.supervisor.statuses(),
             columns=node.column_metrics,
             search=node.search_metrics,
+            locks=node.lock_metrics,
             memory=self.memory.metrics(),
             databases=DatabaseMetrics(
                 len(node.database_catalog.list()),

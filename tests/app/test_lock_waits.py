@@ -191,3 +191,20 @@ async def test_a_listing_of_the_previous_release_decodes_without_the_lock_fields
     for kind in (RunningTransaction, kotoba_client.models.RunningTransaction):
         decoded = msgspec.convert(listed, kind)
         assert not any(getattr(decoded, name) for name in added)
+
+
+# Metrics.
+
+
+async def test_the_metrics_count_waits_and_passed_holders():
+    async with started("yield") as server:
+        assert set((await server.metrics()).values()) == {0}
+        await server.begin(LOCK_A)
+        waiting = asyncio.create_task(server.post(LOCK_A, timeout_ms=4_000))
+        await server.blocked()
+        assert (await server.metrics())["waiters"] == 1
+        assert (await waiting).status_code == 200
+        metrics = await server.metrics()
+        assert metrics.pop("wait_seconds_total") > 1
+        expected = {"waiters": 0, "waits_total": 1, "deadlocks_total": 0, "holders_passed_total": 1}
+        assert metrics == expected

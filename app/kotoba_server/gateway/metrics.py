@@ -27,6 +27,7 @@ from cluster_core.common.metrics import (
     ColumnCacheMetrics,
     DatabaseMetrics,
     Durations,
+    LockMetrics,
     MemoryMetrics,
     SearchMetrics,
     ServerMetrics,
@@ -327,11 +328,32 @@ def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
     yield _gauge(
         "kotoba_cache_bytes", "Size of the record cache; see cache_bytes_max.", measures.cache_bytes
     )
+    yield from _lock_metrics(measures.locks)
     yield from _memory_metrics(measures.memory)
     yield from _column_cache_metrics(measures.columns)
     yield from _search_metrics(measures.search)
     yield from _backup_metrics(measures.backups)
     yield from _task_metrics(measures.tasks)
+
+
+def _lock_metrics(locks: LockMetrics) -> Iterator[Metric]:
+    yield _gauge(
+        "kotoba_lock_waiters", "Transactions of this server that wait for a lock.", locks.waiting
+    )
+    yield _counter("kotoba_lock_waits", "Waits for a lock that have begun.", locks.waits)
+    yield _counter(
+        "kotoba_lock_wait_seconds", "Duration of the waits that have ended.", locks.waited_s
+    )
+    yield _counter(
+        "kotoba_lock_deadlocks",
+        "Transactions that failed or gave up their locks to end a deadlock.",
+        locks.deadlocks,
+    )
+    yield _counter(
+        "kotoba_lock_holders_passed",
+        "Transactions that lost their locks to a waiter; see lock_waits.",
+        locks.passed,
+    )
 
 
 def _memory_metrics(memory: MemoryMetrics) -> Iterator[Metric]:
