@@ -9,7 +9,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import httpx
 import msgspec
 import pytest
-from neo4j import AsyncGraphDatabase
+from neo4j import AsyncGraphDatabase, Query
+from neo4j.exceptions import TransientError
 
 import kotoba_client
 from cluster_core.common.activity import RunningTransaction
@@ -208,3 +209,48 @@ async def test_the_metrics_count_waits_and_passed_holders():
         assert metrics.pop("wait_seconds_total") > 1
         expected = {"waiters": 0, "waits_total": 1, "deadlocks_total": 0, "holders_passed_total": 1}
         assert metrics == expected
+
+
+# Errors.
+
+
+async def test_a_deadlock_has_neo4js_code_over_bolt():
+    async with started() as server:
+        older, younger = await server.begin(LOCK_A), await server.begin(LOCK_B)
+        crossing = execute(older, LOCK_B), execute(younger, LOCK_A)
+        (error,) = filter(None, await asyncio.gather(*crossing, return_exceptions=True))
+        assert error.code == "Neo.TransientError.Transaction.DeadlockDetected"
+        assert (await server.metrics())["deadlocks_total"] == 1
+
+
+async def test_a_deadlock_is_a_conflict_with_a_reason_over_http():
+    async with started() as server:
+        older, younger = await server.begin_over_http(LOCK_A), await server.begin_over_http(LOCK_B)
+        crossing = server.post(LOCK_B, transaction=older), server.post(LOCK_A, transaction=younger)
+        (problem,) = (one.json() for one in await asyncio.gather(*crossing) if one.is_error)
+        assert (problem["status"], problem["code"]) == (409, "conflict")
+        assert problem["reason"] == "deadlock"
+
+
+@pytest.mark.parametrize("statement", [LOCK_A, IN_BATCHES])
+async def test_a_wait_until_the_timeout_is_a_lock_timeout(statement):
+    async with started() as server:
+        await server.begin(LOCK_A)
+        with pytest.raises(TransientError) as raised:
+            await server.auto_commit(Query(statement, timeout=1))
+        assert raised.value.code == "Neo.TransientError.Transaction.LockAcquisitionTimeout"
+        problem = (await server.post(statement, timeout_ms=1_000)).json()
+        assert (problem["status"], problem["code"]) == (409, "conflict")
+        assert problem["reason"] == "lock_timeout"
+
+
+async def test_an_ordinary_conflict_says_what_changed_and_what_to_do():
+    async with started("yield") as server:
+        stale = await server.begin("MATCH (n:A) RETURN n.count")
+        await server.auto_commit(LOCK_A)
+        with pytest.raises(TransientError) as raised:  # noqa: PT012
+            await execute(stale, LOCK_B)
+            await stale.commit()
+        assert raised.value.code == "Neo.TransientError.Transaction.Outdated"
+        assert "changed the property `count` of a :A node" in raised.value.message
+        assert "Lock a node before you read it" in raised.value.message

@@ -55,6 +55,7 @@ _PROBLEM_FIELDS: Final = (
     "id",
     "committed",
     "in_doubt",
+    "reason",
 )
 """Fields of the problem document that are passed to the client."""
 
@@ -110,6 +111,11 @@ _OF_STATEMENTS: Final[dict[ErrorType, _Code]] = {
     "ArgumentError": _Code("ClientError.Statement.ArgumentError", _DATA),
     "ArithmeticError": _Code("ClientError.Statement.ArithmeticError", _DATA),
     "ExternalResourceFailed": _Code("ClientError.Statement.ExternalResourceFailed", _DATA),
+}
+
+_OF_CONFLICT_REASONS: Final = {
+    "deadlock": _Code("TransientError.Transaction.DeadlockDetected", _ROLLBACK),
+    "lock_timeout": _Code("TransientError.Transaction.LockAcquisitionTimeout", _ROLLBACK),
 }
 
 _OF_CLASSES: Final[dict[type, _Code]] = {
@@ -212,6 +218,8 @@ def _code_of(error: KotobaError, *, commits: bool) -> _Code:
     if isinstance(error, CypherError) and not isinstance(error, UnsupportedCommand):
         code = _OF_STATEMENTS[error.type]
         return code._replace(name=f"ClientError.{error.neo4j_code}") if error.neo4j_code else code
+    if isinstance(error, Conflict) and error.extra.get("reason") in _OF_CONFLICT_REASONS:
+        return _OF_CONFLICT_REASONS[error.extra["reason"]]
     if error.extra.get("name") == "timeout_ms":  # the transaction was open for too long
         return _OF_CLASSES[OutcomeUnknown]
     return next(_OF_CLASSES[kind] for kind in type(error).__mro__ if kind in _OF_CLASSES)

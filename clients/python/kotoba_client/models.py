@@ -655,6 +655,8 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """With ``dependency_failed``: the ``ref`` of the failed operation."""
     id: str | None = None
     """With ``internal``: the error's id in the server log."""
+    reason: str | None = None
+    """With ``conflict``, if ``lock_waits`` is ``hold``: ``deadlock`` or ``lock_timeout``."""
 
 
 class Replication(Struct, frozen=True, kw_only=True, omit_defaults=True):

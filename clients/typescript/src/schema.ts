@@ -4622,6 +4622,11 @@ export interface components {
              * @description With `internal`: the error's id in the server log.
              */
             id?: string;
+            /**
+             * Reason
+             * @description With `conflict`, if `lock_waits` is `hold`: `deadlock` or `lock_timeout`.
+             */
+            reason?: string;
         } & {
             [key: string]: unknown;
         };

@@ -105,6 +105,12 @@ class Problem(BaseModel):
     id: Annotated[
         Omissible[str], Field(description="With `internal`: the error's id in the server log.")
     ] = None
+    reason: Annotated[
+        Omissible[str],
+        Field(
+            description="With `conflict`, if `lock_waits` is `hold`: `deadlock` or `lock_timeout`."
+        ),
+    ] = None
 
 
 def problems(*codes: str) -> dict[int | str, dict[str, Any]]:
