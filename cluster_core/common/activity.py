@@ -51,6 +51,8 @@ class ClientInfo:
         None
     )
     """Set for a Bolt client. It takes the driver's routing context and the name of a database."""
+    on_lock_wait: Callable[[bool], object] | None = None
+    """Called with True before its statement may wait for locks, and with False afterwards."""
 
     def leave(self) -> None:
         """Stop this client's auto-commit statement. A commit that has begun is not interrupted."""

@@ -254,3 +254,26 @@ async def test_an_ordinary_conflict_says_what_changed_and_what_to_do():
         assert raised.value.code == "Neo.TransientError.Transaction.Outdated"
         assert "changed the property `count` of a :A node" in raised.value.message
         assert "Lock a node before you read it" in raised.value.message
+
+
+# The limits of a key.
+
+
+@pytest.mark.parametrize("protocol", ["http", "bolt"])
+async def test_waiters_leave_their_key_room_to_read_and_to_commit(protocol):
+    async with started(key_reads_max=2) as server:
+        holder = await server.begin_over_http(LOCK_A)
+        write, waiting = server.post if protocol == "http" else server.auto_commit, []
+        for count in (1, 2):
+            waiting.append(asyncio.create_task(write(LOCK_A)))
+            await server.blocked(count)
+        assert (await server.post("RETURN 1")).status_code == 200
+        assert await rows(server.bolt, "RETURN 1") == [[1]]
+        committed = await server.http.post(f"/v1/cypher/transactions/{holder}/commit", json={})
+        assert committed.status_code == 200
+        await asyncio.gather(*waiting)
+        assert await rows(server.bolt, "MATCH (n:A) RETURN n.count") == [[3]]
+
+        for _ in range(2):
+            await server.begin("RETURN 1")
+        assert (await server.post("RETURN 1")).status_code == 429

@@ -188,4 +188,5 @@ def client_of(scope: Scope) -> ClientInfo:
         scope.get("client"),
         principal=identity,
         on_login=partial(state.__setitem__, "login"),
+        on_lock_wait=state["reads"].note_lock_wait if "reads" in state else None,
     )

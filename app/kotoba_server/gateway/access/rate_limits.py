@@ -74,20 +74,25 @@ class TokenBucket:
 class ConcurrencyLimit:
     """A counting semaphore that raises RateLimited instead of waiting."""
 
-    __slots__ = ("_limit", "_name", "_taken")
+    __slots__ = ("_limit", "_name", "_taken", "_waiting")
 
     def __init__(self, name: str, limit: int) -> None:
         self._name = name
         self._limit = limit
-        self._taken = 0
+        self._taken = self._waiting = 0
 
     def require_free(self) -> None:
-        if self._taken >= self._limit:
+        if self._taken - self._waiting >= self._limit:
             raise _limited(self._name, self._limit, 1)
 
     def enter(self) -> None:
         self.require_free()
         self._taken += 1
+
+    def note_lock_wait(self, is_waiting: bool) -> None:
+        """A request that waits for a lock does not count, or it could keep out the commit that it
+        waits for. The server limits the number of waiters."""
+        self._waiting += 1 if is_waiting else -1
 
     def leave(self) -> None:
         assert self._taken > 0

@@ -43,9 +43,12 @@ class Admission:
         """Within :meth:`statement`, exchange its slot for that of a waiter during a block."""
         admitted, tenant = activity.outermost, activity.tenant
         slots = self._commands if admitted.is_administration else self.statements
+        on_lock_wait = admitted.client.on_lock_wait
         if not admitted.lock_waits:
             self._waiters.acquire(tenant)
             slots.release(tenant)
+            if on_lock_wait is not None:
+                on_lock_wait(True)
         admitted.lock_waits += 1
         try:
             yield
@@ -54,6 +57,8 @@ class Admission:
             if not admitted.lock_waits:
                 slots.keep(tenant)
                 self._waiters.release(tenant)
+                if on_lock_wait is not None:
+                    on_lock_wait(False)
 
     def transaction_slots(self, client: ClientInfo, database: str) -> Slots:
         is_administration = client.is_admin and database == SYSTEM_DATABASE
