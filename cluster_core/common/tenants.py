@@ -145,6 +145,13 @@ class Slots:
         self.used += count
         self._holdings[tenant] = self._holdings.get(tenant, 0) + count
 
+    def try_acquire(self, tenant: Tenant) -> bool:
+        try:
+            self.acquire(tenant)
+        except Overloaded:
+            return False
+        return True
+
     def keep(self, tenant: Tenant, count: int = 1) -> None:
         """Take slots for work that has been admitted already."""
         self.release(tenant, -count)

@@ -45,6 +45,6 @@ def test_a_fixture_of_the_current_format_has_each_kind_of_segment(tmp_path: Path
     engine.close()
     intents = [decode_intent(value) for key, value in pairs if key[2:3] == keys.INTENT]
     segments = [one for one in intents if is_segment(one.transaction)]
-    assert any(one.read_set for one in segments)
+    assert any(one.read_set and one.read_set.usage for one in segments)
     assert any(one.writes for one in segments)
     assert len({one.detach for one in segments if one.detach}) == 2

@@ -28,10 +28,12 @@ from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.fragments import FragmentRequest, Piece
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.graph.evaluation.keyed_operations import MergeNode
+from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.replication.messaging.relay import STABLE_S
 from cluster_core.scan.plan import Count
 from cluster_core.server.ready_servers import _READY
+from cluster_core.storage import keys
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
@@ -39,7 +41,7 @@ from tests.simulation.schedules import restoring
 from tests.simulation.schedules.divergence import GROUP, a_changed_byte, damage
 from tests.simulation.schedules.feed import follow
 from tests.simulation.schedules.members import join
-from tests.simulation.schedules.open_transactions import rolled_back
+from tests.simulation.schedules.open_transactions import Session, rolled_back
 from tests.simulation.schedules.shared_rounds import read_everywhere
 from tests.simulation.schedules.staging import stage_once
 from tests.simulation.schedules.standby import caught_up, come_to
@@ -82,6 +84,7 @@ async def live(world: World) -> None:
         await node.ask(_use_a_named_graph)
         await _roll_back_updates(node, vertices)
         await node.ask(partial(_terminate, servers=[one.name for one in world.nodes]))
+    await _deadlock(world, vertices)
     await read_everywhere(world, reads=8)
     await _use_unique_keys(world)
     await world.nodes[0].ask(_violate_a_constraint)
@@ -165,10 +168,36 @@ async def _commit_large_transactions(cluster: KotobaCluster) -> None:
 
 
 async def _roll_back_updates(node: SimNode, vertices: list[Digest]) -> None:
-    """Take and release advisory locks, also in a validation round."""
+    """Take and release claims, also in a validation round, and the locks of older releases."""
     await asyncio.sleep(CLOSED_S)
     for vertex in vertices:
         await rolled_back(node, "MATCH (x) WHERE elementId(x) = $x SET x.seen = rand()", x=vertex)
+
+    async def lock(cluster: KotobaCluster) -> None:
+        locks = cluster.node.default.advisory_locks
+        entities = [(group, keys.entity(group, bytes(8))) for group in node.world.groups[1:]]
+        await locks.lock(1, entities, within(1), within(1))
+        locks.unlock(1, entities)
+
+    await node.ask(lock)
+
+
+async def _deadlock(world: World, vertices: list[Digest]) -> None:
+    """Probe, give way in a deadlock, and pass an idle holder."""
+    sessions = [Session(node) for node in world.nodes[:2]]
+    text = "MATCH (x) WHERE elementId(x) IN $all SET x.n = x.n"
+    halves = [list(map(cid_text, half)) for half in (vertices[::2], vertices[1::2])]
+    for session, half in zip(sessions, halves, strict=True):
+        await session.run(text, all=half)
+    await asyncio.gather(
+        *(one.run(text, all=half) for one, half in zip(sessions, halves[::-1], strict=True))
+    )
+    for session in sessions:
+        await session.rollback()
+    for node in world.nodes[:2]:
+        await (idle := Session(node)).run(text, all=halves[0][:1])
+        await write(world.nodes[2], vertices[0])
+        await idle.rollback()
 
 
 async def _use_a_named_graph(cluster: KotobaCluster) -> None:

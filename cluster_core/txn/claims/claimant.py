@@ -43,7 +43,7 @@ from cluster_core.txn.claims.leader import (
 )
 from cluster_core.txn.claims.probes import PROBE, SILENCE_S, Status, chase, cycle_to_break, probe
 
-__all__ = ["IDLE_S", "Claimant", "Claimants"]
+__all__ = ["IDLE_S", "Claimant", "Claimants", "WaitFailed"]
 
 log = logging.getLogger("kotoba.transactions")
 
@@ -61,6 +61,10 @@ POLL_S_MAX: Final = 0.25
 deadlock, and starts with the shorter one."""
 MARGIN_S: Final = 0.02
 """A wait ends this long before its deadline, so that the error can name the cause."""
+
+
+class WaitFailed(Conflict):
+    """A claim was not granted. That is so whatever the snapshot of its transaction was."""
 
 
 class Claimants:
@@ -123,7 +127,7 @@ class Claimant:
         self._leaders: dict[GroupId, NodeId] = {}
         self._asked: dict[NodeId, bool] = {}
         """The servers that may have claims, each with True if it has confirmed that."""
-        self._statement = 1
+        self._statement, self._deadlocked_in = 1, 0
         self._has_shown_locks = self._is_acquiring = self._must_resend = self._has_ended = False
         self._idle_since = inf
         self._waiting_since = self._gives_up_at = inf
@@ -416,9 +420,12 @@ class Claimant:
         )
 
     def _lose_deadlock(self) -> None:
+        if self._deadlocked_in == self._statement:  # the winner has reached another server
+            return
+        self._deadlocked_in = self._statement
         self._claimants.metrics.deadlocks += 1
         if not self._yields:
-            raise Conflict(
+            raise WaitFailed(
                 "this transaction and another each wait for a lock that the other holds; try "
                 "again, and lock in the same order everywhere",
                 reason="deadlock",
@@ -426,10 +433,12 @@ class Claimant:
         self._note_loss()
         log.warning("transaction %d gave up its locks to end a deadlock", self.owner.number)
 
-    def _timed_out(self) -> Conflict:
+    def _timed_out(self) -> WaitFailed:
         if self._yields:
-            return Conflict("too many transactions are waiting to change the same data; try again")
-        return Conflict(
+            return WaitFailed(
+                "too many transactions are waiting to change the same data; try again"
+            )
+        return WaitFailed(
             "another transaction held a lock on this data until the timeout; SHOW TRANSACTIONS "
             "tells who waits for whom (lock_waits)",
             reason="lock_timeout",

@@ -40,12 +40,17 @@ class Admission:
 
     @contextmanager
     def waiting(self, activity: Activity) -> Iterator[None]:
-        """Within :meth:`statement`, exchange its slot for that of a waiter during a block."""
+        """Within :meth:`statement`, exchange its slot for that of a waiter during a block.
+
+        If there is none, the statement waits in the slot that it has.
+        """
         admitted, tenant = activity.outermost, activity.tenant
         slots = self._commands if admitted.is_administration else self.statements
         on_lock_wait = admitted.client.on_lock_wait
         if not admitted.lock_waits:
-            self._waiters.acquire(tenant)
+            if not self._waiters.try_acquire(tenant):
+                yield
+                return
             slots.release(tenant)
             if on_lock_wait is not None:
                 on_lock_wait(True)

@@ -55,6 +55,7 @@ from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.scatter_gather import CHUNK
 from cluster_core.txn.atomic import UNLOCKED_ATTEMPTS
+from cluster_core.txn.claims.claimant import WaitFailed
 from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.items import StoredResponse, TransactionItem
 from cluster_core.txn.segmentation import needs_segments, segmented
@@ -285,7 +286,7 @@ class RetryLoop:
             if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
-        except (Terminated, Conflict):
+        except (Terminated, WaitFailed):
             raise
         except KotobaError:
             if await store.snapshot_reader.stands():

@@ -29,6 +29,7 @@ class _Function:
     reads_files: bool = False
     requirements = Requirements()
     fingerprint = "function"
+    node_usage = None
 
     @property
     def may_batch(self) -> bool:

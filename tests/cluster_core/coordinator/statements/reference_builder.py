@@ -100,14 +100,14 @@ class ReferenceBuilder:
         into.writes.append((keys.out_edge(group, source, label, target, name), PRESENT))
         into.shared_locks.extend((source, target, between_lock(label, edge.source, edge.target)))
         if (key := entities + source) not in self._created:
-            into.unchanged.append(key)
+            into.live.append(key)
 
         into, group, entities = self._beside(target)
         into.writes.append((keys.in_edge(group, target, label, source, name), PRESENT))
         into.exclusive_locks.append(name)
         into.shared_locks.extend((source, target))
         if (key := entities + target) not in self._created:
-            into.unchanged.append(key)
+            into.live.append(key)
         if label in self._edge_indexes:
             self._move(edge_owner(name, source), [], self._keys_of_edge(edge))
 

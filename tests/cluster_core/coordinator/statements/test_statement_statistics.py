@@ -150,7 +150,7 @@ async def test_a_commit_has_its_own_row_with_its_replays(cluster):
     await rows_of(cluster, "CREATE (:Counter {n: 0})")
     transaction = cluster.begin_cypher()
     await transaction.run("MATCH (c:Counter) CREATE (:Copy {n: c.n})")
-    await rows_of(cluster, "MATCH (c:Counter) SET c.other = 1")
+    await rows_of(cluster, "MATCH (c:Counter) SET c.n = 1")
     await transaction.commit()
     reader = cluster.begin_cypher()
     await reader.run("RETURN 1")

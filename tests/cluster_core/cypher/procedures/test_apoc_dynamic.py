@@ -144,20 +144,25 @@ async def test_an_inner_guard_keeps_the_end_of_its_message(town):
         await rows_of(town, WRITING[0], text="CALL apoc.util.validate(true, 'no', [])")
 
 
-@pytest.mark.parametrize(
-    "read",
-    [
-        "RETURN apoc.cypher.runFirstColumnSingle(\"MATCH (p {name: 'Ada'}) RETURN p.age\", {})",
-        "MATCH (:City)<-[r]-(p) WITH collect(p) AS all CALL apoc.lock.nodes(all) RETURN 1",
-    ],
-)
-async def test_a_transaction_conflicts_with_a_change_of_what_it_read_or_locked(town, read):
+async def test_a_transaction_conflicts_with_a_change_of_what_a_dynamic_statement_read(town):
     transaction = town.begin_cypher()
-    await transaction.run(f"{read}, rand()")  # a replay cannot repeat this
+    await transaction.run(f'RETURN apoc.cypher.runFirstColumnSingle("{ADA} RETURN p.age", {{}})')
     await transaction.run("CREATE (:Tag)")
     await rows_of(town, f"{ADA} SET p.age = 37")
     with pytest.raises(Conflict):
         await transaction.commit()
+
+
+async def test_a_change_of_a_locked_node_waits_for_the_commit(town):
+    transaction = town.begin_cypher()
+    await transaction.run("MATCH (:City)<--(p) WITH collect(p) AS all CALL apoc.lock.nodes(all)")
+    await transaction.run(f"{ADA} CREATE (:Tag {{age: p.age}})")
+    change = asyncio.ensure_future(rows_of(town, f"{ADA} SET p.age = 37"))
+    while not town.node.lock_metrics.waiting:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+    await transaction.commit()
+    await change
+    assert await rows_of(town, f"{ADA} MATCH (t:Tag) RETURN t.age, p.age") == [[36, 37]]
 
 
 async def test_concurrent_statements_behave_as_under_a_lock(town):
