@@ -8,8 +8,11 @@ import subprocess
 import sys
 import tarfile
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import httpx
+import neo4j
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -20,6 +23,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.documents import ROOT
 from tests.prerequisites import missing
 from tests.process.batch_writes import BatchWrites
+from tests.process.contended_writes import SLOTS, ContendedWrites
 from tests.process.list_append import ListAppend
 from tests.process.recorded import Recorder
 from tests.seeds import reported_seed
@@ -317,4 +321,138 @@ async def test_a_database_created_during_an_upgrade_outlasts_it(previous_release
             for url in cluster.urls:
                 await recorder.read_all(url)
     recorder.verdict()
+    assert_clean_logs(cluster)
+
+
+@contextmanager
+def open_transaction(workload, server, **metadata):
+    with (
+        workload.session(server) as session,
+        session.begin_transaction(metadata, timeout=5 * PATIENCE_S) as transaction,
+    ):
+        yield transaction
+
+
+def deposit(runner, account):
+    """Add 1 to an account, and return its balance."""
+    statement = "MATCH (a:Account {id: $id}) SET a.balance = a.balance + 1 RETURN a.balance"
+    return runner.run(statement, id=account).single(strict=True).value()
+
+
+def assert_label_wide_updates_commit(session):
+    """The workload replaces nodes of the first label, and inserts into the second."""
+
+    def update(label):
+        statement = f"MATCH (n:{label}) SET n.migrated = true RETURN count(*)"
+        return session.run(neo4j.Query(statement, timeout=PATIENCE_S)).single().value()
+
+    assert update("Target") == SLOTS
+    [earlier] = session.run("MATCH (n:Indexed) RETURN count(*)").value()
+    updated = update("Indexed")
+    assert updated >= earlier > 0
+    assert session.run("MATCH (n:Indexed {migrated: true}) RETURN count(*)").value() == [updated]
+
+
+def assert_a_lock_blocks(workload, server, account):
+    """Check that a second deposit is shown as blocked by the first, and then builds on it."""
+
+    def deposit_second():
+        with open_transaction(workload, server, role="waiter") as waiter:
+            balance = deposit(waiter, account)
+            waiter.commit()
+        return balance
+
+    def is_blocked():
+        assert not second.done(), f"the waiter has not waited, and returns {second.result()}"
+        holder.run("RETURN 1").consume()  # an idle holder would be passed
+        rows = observer.run("SHOW TRANSACTIONS YIELD transactionId, metaData, status")
+        shown = {row["metaData"].get("role"): row for row in rows}
+        expected = f"Blocked by: [{shown['holder']['transactionId']}]"
+        return "waiter" in shown and shown["waiter"]["status"] == expected
+
+    with (
+        ThreadPoolExecutor(1) as pool,
+        workload.session(server) as observer,
+        open_transaction(workload, server, role="holder") as holder,
+    ):
+        first = deposit(holder, account)
+        second = pool.submit(deposit_second)
+        eventually(is_blocked, PATIENCE_S, "a blocked transaction")
+        holder.commit()
+        assert second.result() == first + 1
+
+
+async def assert_no_dangling_relationship(urls):
+    """Compare the stored entities, because a Cypher pattern may skip an edge without an end."""
+
+    async def replicas_agree():
+        replicas[:] = [await local_contents(http, url) for url in urls]
+        return all(replica == replicas[0] for replica in replicas)
+
+    replicas = []
+    async with httpx.AsyncClient(timeout=60, trust_env=False) as http:
+        await until(replicas_agree, "equal replicas")
+    edges = [entity for entity in replicas[0].values() if "source_cid" in entity]
+    ends = {edge[end] for edge in edges for end in ("source_cid", "target_cid")}
+    assert ends
+    assert ends <= replicas[0].keys()
+
+
+@pytest.mark.full
+@pytest.mark.timeout(900)
+def test_contended_writes_go_on_through_a_rolling_upgrade(previous_release, tmp_path):
+    """Advisory locks give way to claims when the cluster version rises, also in a transaction."""
+    cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS, bolt_port=free_run(3))
+    _, current = start_from(previous_release, cluster)
+    addresses = {name: node.bolt_address for name, node in cluster.nodes.items()}
+    workload = ContendedWrites(addresses, reported_seed())
+
+    def commit_at(servers):
+        before = workload.commits()
+        goals = {client: count + 5 for client, count in before.items() if client[0] in servers}
+
+        def have_committed():
+            commits = workload.commits()
+            return all(commits[client] >= goal for client, goal in goals.items())
+
+        eventually(have_committed, PATIENCE_S, f"commits of every client at {sorted(servers)}")
+
+    def upgrade(name):
+        assert cluster_versions(cluster) == {PREVIOUS_CLUSTER_VERSION}
+        cluster.stop(name)
+        commit_at(addresses.keys() - {name})
+        cluster.nodes[name].command = current[name]
+        cluster.start(name)
+        cluster.wait_ready(PATIENCE_S)
+        commit_at(addresses)
+
+    with cluster:
+        cluster.wait_settled(PATIENCE_S)
+        with workload.session("node1") as session:
+            session.run("CREATE INDEX FOR (a:Account) ON (a.id)").consume()
+            session.run("UNWIND [1, 2, 3] AS id CREATE (:Account {id: id, balance: 0})").consume()
+        with workload.running():
+            commit_at(addresses)
+            upgrade("node1")
+            upgrade("node2")
+            with (
+                open_transaction(workload, "node1") as only_commits,
+                open_transaction(workload, "node2") as writes_again,
+            ):
+                assert deposit(only_commits, 1) == deposit(writes_again, 2) == 1
+                upgrade("node3")
+                until_the_version_rises(cluster)
+                only_commits.commit()
+                assert deposit(writes_again, 2) == 2
+                writes_again.commit()
+            cluster.wait_settled(PATIENCE_S)  # a change of leader would end the locks
+            with workload.session("node3") as session:
+                assert_label_wide_updates_commit(session)
+            assert_a_lock_blocks(workload, "node1", account=3)
+            commit_at(addresses)
+        workload.verify()
+        with workload.session("node3") as session:
+            balances = session.run("MATCH (a:Account) RETURN a.id, a.balance").values()
+        assert sorted(balances) == [[1, 1], [2, 2], [3, 2]]
+        asyncio.run(assert_no_dangling_relationship(cluster.urls))
     assert_clean_logs(cluster)
