@@ -34,6 +34,7 @@ from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.locking.intents import Intent, encode_intent
 from cluster_core.replication.locking.locks import LockTable
 from cluster_core.replication.locking.segments import SegmentIndex, is_segment
+from cluster_core.replication.locking.waiting_writes import WaitingWrites
 from cluster_core.replication.locking.writer_queue import WriterQueue
 from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
 from cluster_core.storage import keys, mvcc
@@ -73,6 +74,7 @@ class Evaluation:
         self.segments = SegmentIndex()
         self.held: dict[bytes, tuple[Intent, ReadSetMatcher]] = {}
         """The undecided intents that have a read set, by transaction."""
+        self.waiting_writes = WaitingWrites(self.record)
         self.finished: dict[bytes, float] = {}
         """The keys of transaction records whose intents are all resolved, and since when. The next
         entry deletes them.

@@ -56,7 +56,7 @@ from cluster_core.txn.participant import (
     wait_or_die_for,
 )
 from cluster_core.txn.read_validation import (
-    conflicting_reader,
+    blocking_reader,
     conflicting_writer,
     read_set_among,
     validate_read_set,
@@ -338,7 +338,7 @@ class AtomicExecutor:
         evaluated = evaluate_transaction(own, evaluation, self._limits, indexes)
         require_unclaimed(replica.scope.claims, evaluation, evaluated.writes, item.owner)
         if evaluation.held:
-            wait_or_die_for(conflicting_reader(evaluation, evaluated.writes))
+            wait_or_die_for(blocking_reader(evaluation, evaluated.writes))
         timestamp = self._clock.now()
         answers = dict(evaluated.answers)
         results = [

@@ -73,7 +73,7 @@ from cluster_core.txn.idempotency import (
 from cluster_core.txn.items import Item, answer_of, result_of
 from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.participant import LocksHeld, wait_or_die_for
-from cluster_core.txn.read_validation import conflicting_reader
+from cluster_core.txn.read_validation import blocking_reader
 from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["Executor"]
@@ -562,7 +562,7 @@ def _require_unheld(
     """Raise if the writes touch the claim or the read set of another transaction."""
     writes = [write for outcome in outcomes for write in outcome.writes]
     require_unclaimed(replica.scope.claims, evaluation, writes, job.owner)
-    wait_or_die_for(conflicting_reader(evaluation, writes))
+    wait_or_die_for(blocking_reader(evaluation, writes))
 
 
 def _require_unlocked(evaluation: Evaluation, parts: list[Part]) -> None:

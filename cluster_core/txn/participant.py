@@ -60,9 +60,11 @@ from cluster_core.replication.waiters import concurrently
 from cluster_core.storage import keys
 from cluster_core.txn.claims.write_check import require_unclaimed
 from cluster_core.txn.read_validation import (
+    blocking_reader,
     conflicting_reader,
     conflicting_writer,
     read_set_among,
+    require_no_starved_write,
     validate_entries,
     validate_read_set,
 )
@@ -223,8 +225,11 @@ def make_intent(
         evaluated = evaluate_transaction(parts, evaluation, limits, operations)
         require_unclaimed(claims, evaluation, evaluated.writes, claimant, detach)
         if evaluation.held:
-            reader = conflicting_reader(evaluation, evaluated.writes, detach, owner)
+            reader = blocking_reader(evaluation, evaluated.writes, detach, owner, begin)
             wait_or_die_for(reader, priority)
+        # A write may be waiting for an earlier segment of this very transaction.
+        if evaluation.waiting_writes and read_set is not None and not in_segments:
+            require_no_starved_write(evaluation, read_set, begin, evaluated.writes)
     intent = Intent(
         transaction=transaction,
         begin=begin,

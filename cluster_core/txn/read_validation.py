@@ -44,9 +44,11 @@ from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 
 __all__ = [
+    "blocking_reader",
     "conflicting_reader",
     "conflicting_writer",
     "read_set_among",
+    "require_no_starved_write",
     "validate_entries",
     "validate_locked_lists",
     "validate_locked_predicates",
@@ -313,6 +315,29 @@ def conflicting_reader(
         if transaction_of(intent.transaction) != writer
         and _would_touch(evaluation, matcher, writes, detach)
     )
+
+
+def blocking_reader(
+    evaluation: Evaluation,
+    writes: Writes,
+    detach: EntityId = b"",
+    writer: bytes = b"",
+    begin: Timestamp = 0,
+) -> Intent | None:
+    """Like :func:`conflicting_reader`, for writes that will be tried again if there is one."""
+    if (reader := conflicting_reader(evaluation, writes, detach, writer)) is not None:
+        evaluation.waiting_writes.note_refused(writes, begin)
+    return reader
+
+
+def require_no_starved_write(
+    evaluation: Evaluation, read_set: ReadSet, begin: Timestamp, writes: Writes
+) -> None:
+    """Raise Conflict if locking ``read_set`` would further delay an older write."""
+    matcher = ReadSetMatcher(read_set)
+    for waiting in evaluation.waiting_writes.ahead_of(begin, writes):
+        if matcher.is_touched_by_any(waiting, evaluation.record):
+            raise Conflict("another transaction is waiting to change this data; try again")
 
 
 def _oldest(intents: Iterable[Intent]) -> Intent | None:

@@ -58,6 +58,7 @@ from tests.simulation.schedules.steps import (
     settle,
     table_of,
     transact,
+    update,
     write,
 )
 from tests.simulation.schedules.unique_keys import person, until_index_is
@@ -196,7 +197,7 @@ async def _deadlock(world: World, vertices: list[Digest]) -> None:
         await session.rollback()
     for node in world.nodes[:2]:
         await (idle := Session(node)).run(text, all=halves[0][:1])
-        await write(world.nodes[2], vertices[0])
+        await update(world.nodes[2], vertices[0], passed=node.name)
         await idle.rollback()
 
 

@@ -97,8 +97,10 @@ class Holder:
         self.changed: asyncio.Future[None] | None = None
         self._matchers: list[ReadSetMatcher] | None = None
 
-    def wake(self) -> None:
+    def forget_matchers(self) -> None:
         self._matchers = None
+
+    def wake(self) -> None:
         if self.changed is not None and not self.changed.done():
             self.changed.set_result(None)
 
@@ -131,8 +133,8 @@ class ClaimTable:
         self.holders: Final[dict[int, Holder]] = {}
         self._locked: dict[bytes, Holder] = {}
         self._reserving: dict[Holder, None] = {}
-        self._writing: dict[Holder, None] = {}
-        """The holders of reservations, and of writes without a lock. No key leads to them."""
+        self._writing: dict[bytes, dict[Holder, None]] = {}
+        """The holders that write each key without a lock."""
         self._queue: list[Holder] = []
         self._promotions = count(0, -1)
         self._committed: dict[bytes, Timestamp] = {}
@@ -231,9 +233,8 @@ class ClaimTable:
         suspects: Iterable[Holder] = self.holders.values()
         if not wanted.is_reservation:
             lockers = filter(None, map(self._locked.get, chain(wanted.locks, wanted.writes)))
-            suspects = dict.fromkeys(
-                chain(lockers, self._reserving, self._writing if wanted.locks else ())
-            )
+            writers = filter(None, map(self._writing.get, wanted.locks if self._writing else ()))
+            suspects = dict.fromkeys(chain(lockers, self._reserving, *writers))
         for other in suspects:
             for claim in (other.kept, other.granted) if other is not holder else ():
                 if wanted.conflicts_with(claim):
@@ -287,14 +288,19 @@ class ClaimTable:
         self._locked |= dict.fromkeys(claim.locks, holder)
         if claim.is_reservation:
             self._reserving[holder] = None
-        if claim.writes:
-            self._writing[holder] = None
+            holder.forget_matchers()
+        for key in claim.writes:
+            self._writing.setdefault(key, {})[holder] = None
 
     def _unindex(self, holder: Holder) -> None:
         for key in _locks_of(holder):
             self._locked.pop(key, None)
         self._reserving.pop(holder, None)
-        self._writing.pop(holder, None)
+        for key in holder.kept.writes | holder.granted.writes:
+            del (writers := self._writing[key])[holder]
+            if not writers:
+                del self._writing[key]
+        holder.forget_matchers()
         holder.wake()
 
 

@@ -48,7 +48,8 @@ __all__ = ["IDLE_S", "Claimant", "Claimants", "WaitFailed"]
 log = logging.getLogger("kotoba.transactions")
 
 IDLE_S: Final = 5.0
-"""Under ``yield``, a holder is passed once its client has sent nothing for so long."""
+"""Under ``yield``, a holder is passed once its client has sent nothing for so long, or for half of
+the time that its transaction has left."""
 GRACE_S: Final = 0.25
 """A waiter that is out of patience leaves each holder this long. So a queue that moves is not
 turned into conflicts."""
@@ -129,7 +130,7 @@ class Claimant:
         """The servers that may have claims, each with True if it has confirmed that."""
         self._statement, self._deadlocked_in = 1, 0
         self._has_shown_locks = self._is_acquiring = self._must_resend = self._has_ended = False
-        self._idle_since = inf
+        self._idle_at = inf
         self._waiting_since = self._gives_up_at = inf
         self._waited_s = 0.0
         self._patience_s: float | None = None
@@ -154,17 +155,16 @@ class Claimant:
         self._must_resend = True
 
     def status(self) -> Status:
-        idle_ms = int(1000 * max(0.0, within(0) - self._idle_since))
-        return Status(self._statement, idle_ms, self.blockers)
+        return Status(self._statement, within(0) >= self._idle_at, self.blockers)
 
     def begin_statement(self) -> None:
-        self._idle_since = inf
+        self._idle_at = inf
 
-    def end_statement(self) -> None:
-        """Note that the client gets a response, and may rely on the locks from now on."""
+    def end_statement(self, expires: float) -> None:
+        """Note that the client gets a response, and may rely on the locks until ``expires``."""
         self._statement += 1
-        self._idle_since, self._patience_s = within(0), None
-        self._has_shown_locks = bool(self.claimed.locks or self.claimed.classes)
+        self._idle_at, self._patience_s = min(within(IDLE_S), part_way(expires, 0.5)), None
+        self._has_shown_locks |= bool(self.claimed.locks or self.claimed.classes)
 
     def end(self, commit: Timestamp = 0, home: GroupId | None = None) -> None:
         """Release all claims. The leader of ``home`` has done so when it proposed the commit."""
@@ -180,6 +180,12 @@ class Claimant:
             self._claimants.leader.release(node, self.owner.number, commit)
         self._claimants.reserving.discard(self.owner.number)
         self._asked, self._leaders, self.claimed = {}, {}, Claim()
+
+    def give_up(self) -> None:
+        """Release all claims after WaitFailed, for a transaction that goes on without them."""
+        self._note_loss()
+        self._release()
+        self._patience_s = None
 
     def on_revoked(self) -> None:
         if not self._asked:
@@ -268,8 +274,8 @@ class Claimant:
             self._note_loss()
         if self.has_lost_locks:
             raise Conflict(
-                "this transaction lost its locks when a partition's leader changed, and another "
-                "may have taken them; try again"
+                "this transaction lost its locks when a partition's leader changed or could not "
+                "be reached, and another may have taken them; try again"
             )
 
     def _record(self, claim: Claim) -> None:
@@ -415,9 +421,7 @@ class Claimant:
             return True
         if not self._yields or blocker.held_ms is None:
             return False
-        return status.idle_ms >= 1000 * IDLE_S or (
-            is_urgent and blocker.held_ms >= 1000 * self._grace_s
-        )
+        return status.is_idle or (is_urgent and blocker.held_ms >= 1000 * self._grace_s)
 
     def _lose_deadlock(self) -> None:
         if self._deadlocked_in == self._statement:  # the winner has reached another server

@@ -33,10 +33,11 @@ CHASED_MAX: Final = 1_024
 
 
 class Status(msgspec.Struct, array_like=True, frozen=True):
-    """What a transaction is doing. It is idle between its statements."""
+    """What a transaction is doing."""
 
     statement: int
-    idle_ms: int
+    is_idle: bool
+    """Its client has not sent the next statement for a long time."""
     blockers: list[Blocker]
 
 

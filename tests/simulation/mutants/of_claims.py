@@ -217,6 +217,11 @@ def holds_until_the_timeout(patch):
     )
 
 
+def lets_readers_pass_a_write(patch):
+    """Read sets are locked however long a write has waited for earlier ones."""
+    patch.setattr(participant, "require_no_starved_write", _nothing)
+
+
 def _seen_by(broken, rule, schedule, message, *, checker="schedule", config=SIM_CONFIG):
     return Mutant(
         broken=broken,
@@ -323,6 +328,12 @@ MUTANTS = [
         progress.aggregate_beside_creations,
         "attempts failed",
         checker="attempts",
+    ),
+    _seen_by(
+        lets_readers_pass_a_write,
+        "a waiting write holds back younger read locks",
+        progress.change_what_many_read,
+        "readers starve",
     ),
     _seen_by(
         renews_its_age,

@@ -151,17 +151,17 @@ def validates_below_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
 
 def ignores_read_sets_in_single_writes(patch: pytest.MonkeyPatch) -> None:
     """A single operation ignores the read sets of prepared transactions."""
-    patch.setattr(executor, "conflicting_reader", _nothing)
+    patch.setattr(executor, "blocking_reader", _nothing)
 
 
 def ignores_read_sets_in_local_transactions(patch: pytest.MonkeyPatch) -> None:
     """A single-partition transaction ignores the read sets of prepared transactions."""
-    patch.setattr(atomic, "conflicting_reader", _nothing)
+    patch.setattr(atomic, "blocking_reader", _nothing)
 
 
 def ignores_read_sets_in_prepares(patch: pytest.MonkeyPatch) -> None:
     """A participant ignores the read sets of prepared transactions."""
-    patch.setattr(participant, "conflicting_reader", _nothing)
+    patch.setattr(participant, "blocking_reader", _nothing)
 
 
 def ignores_read_sets_in_bundles(patch: pytest.MonkeyPatch) -> None:

@@ -39,6 +39,7 @@ def test_a_change_of_what_was_used_conflicts(schedule):
         (lock_waits.read_beside_a_blocked_transaction, SIM_CONFIG),
         (lock_waits.read_beside_many_waiters, lock_waits.TWO_SLOTS),
         (lock_waits.pass_a_busy_holder, SIM_CONFIG),
+        (lock_waits.queue_for_longer_than_the_timeout, SIM_CONFIG),
         (lock_waits.wait_in_a_chain, HOLD),
         (lock_waits.outlive_a_holder, HOLD),
     ],
@@ -54,6 +55,11 @@ def test_a_transaction_that_was_passed_learns_what_changed_and_what_to_do():
         assert "lock_waits" in detail
 
     play(1, scenario)
+
+
+@pytest.mark.parametrize("options", [{}, {"timeout_ms": 5_000}])
+def test_a_client_with_two_sessions_waits_for_itself_only_once(options):
+    play(1, lambda world: lock_waits.alternate_two_sessions(world, **options))
 
 
 def test_all_members_of_a_deadlock_commit_if_a_replay_can_follow_the_winner():
@@ -278,6 +284,21 @@ def test_a_lock_that_a_failover_has_ended_fails_the_commit_only_under_hold(confi
         assert isinstance(await outcome_of(holder.commit()), Conflict) == fails
 
     play(1, scenario, config=config)
+
+
+def test_a_revoked_lock_fails_the_commit_under_hold_even_after_further_statements():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        holder = Session(node)
+        await holder.run(LOCK, x=x)
+        leader = other.database.claimants.leader
+        await other.ask(lambda _: leader._revoke(*leader._table.holders))
+        await update(other, x, n=1)
+        await holder.run("RETURN 1")
+        with pytest.raises(Conflict, match="lost its locks"):
+            await holder.commit()
+
+    play(1, scenario, config=HOLD)
 
 
 def test_the_next_statement_that_writes_claims_again_at_a_new_leader():

@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import replace
 
 from cluster_core.errors import Conflict, KotobaError
+from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.requests.operations import UpdateNode
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.clients.workload import History
@@ -170,4 +171,32 @@ async def pass_a_busy_holder(world):
     assert not isinstance(written.result(), KotobaError), "the write fails"
     assert 2.5 < world.loop.time() - began < 3
     await busy.commit()
+    await at_rest(world, watch, History())
+
+
+async def alternate_two_sessions(world, **options):
+    """One client changes each of many nodes in a transaction, and then outside it."""
+    watch, ((node, _), (other, _), _) = await prepared(world)
+    made = await cypher(node, "UNWIND range(1, 30) AS i CREATE (r) RETURN elementId(r)")
+    outer, began = Session(node, **options), world.loop.time()
+    for (x,) in made:
+        await outer.run("MATCH (x) WHERE elementId(x) = $x SET x.a = 1", x=parse_cid(x))
+        await cypher(other, "MATCH (x) WHERE elementId(x) = $x SET x.b = 1", x=x)
+        assert world.loop.time() - began < IDLE_S + 2, "the client waits for itself again and again"
+    await outer.commit()
+    await at_rest(world, watch, History())
+
+
+async def queue_for_longer_than_the_timeout(world):
+    """Each client pauses before its commit, so that taking turns would take four timeouts."""
+    watch, ((node, x), *_) = await prepared(world)
+
+    async def increment(number):
+        session = Session(world.nodes[number % 3], timeout_ms=5_000)
+        await session.run("MATCH (x) WHERE elementId(x) = $x SET x.n = x.n + 1", x=x)
+        await asyncio.sleep(1)
+        await session.commit()
+
+    await asyncio.gather(*map(increment, range(20)))
+    assert await read(node, x) == [20]
     await at_rest(world, watch, History())

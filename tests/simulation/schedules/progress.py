@@ -6,7 +6,7 @@ committed, or has been waiting for a while.
 
 import asyncio
 from contextlib import asynccontextmanager
-from itertools import count
+from itertools import chain, count, cycle
 from unittest.mock import patch
 
 from cluster_core.coordinator.statements.execution import retry
@@ -217,6 +217,30 @@ async def load_from_all_servers(world):
     await at_rest(world, watch, History())
 
 
+async def change_what_many_read(world):
+    """Clients keep copying a property of one node to new edges, so it is always read-locked."""
+    watch, rows = await with_rows(world)
+    hub, ends = cid_text(rows[0][0]), cycle(map(cid_text, chain(*zip(*rows, strict=True))))
+    next(ends)
+    link = (
+        "MATCH (h), (a) WHERE elementId(h) = $h AND elementId(a) = $a CREATE (a)-[:T {n: h.n}]->(h)"
+    )
+
+    async def keep_linking(number):
+        while is_linking:
+            await cypher(world.nodes[number % 3], link, h=hub, a=next(ends))
+
+    is_linking, linkers = True, asyncio.gather(*map(keep_linking, range(24)))
+    await asyncio.sleep(0.2)
+    text = "MATCH (h) WHERE elementId(h) = $h SET h.n = h.n + 1"
+    write = asyncio.ensure_future(cypher(world.nodes[1], text, h=hub))
+    is_written, _ = await asyncio.wait([write], timeout=0.5)
+    is_linking = False
+    await asyncio.gather(write, linkers)
+    assert is_written, "readers starve the write"
+    await at_rest(world, watch, History())
+
+
 SCHEDULES = [
     migrate_beside_updates,
     aggregate_beside_creations,
@@ -228,4 +252,5 @@ SCHEDULES = [
     reserve_behind_an_intent,
     read_elsewhere_in_each_attempt,
     load_from_all_servers,
+    change_what_many_read,
 ]

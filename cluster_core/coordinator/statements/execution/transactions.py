@@ -210,7 +210,7 @@ class OpenTransaction:
         except BaseException as error:
             self._activity.end_statement(statement, error)
             raise
-        self._locks.end_statement()
+        self._locks.end_statement(self._deadline)
         if result.rest is None:
             self._activity.end_statement(statement, None)
         return result, store
@@ -381,7 +381,7 @@ class OpenTransaction:
         steady_s, latest = self._context.reads.steady_s, self._activity.usage
         usage, began_s, has_failed = None, 0.0, True
         try:
-            self._locks.begin_statement()
+            self._locks.begin_statement(is_commit=True)
             await self._locks.require_held(self._step())
             if not store.changes.touched:
                 return self._read_at(store)

@@ -24,6 +24,10 @@ Attempt  Holds
 A transaction that has responded cannot start again at its commit, unless a replay gives the same
 results. So a statement in it also *reserves* what the transaction has read, before it responds, if
 it is large, if it creates what a search has missed, or if it is contended (``contention.py``).
+
+Under ``yield``, an explicit transaction that was passed, or whose turn has not come in time, is
+*optimistic* until its commit: its statements claim nothing. Its client may be the very one that
+its locks would block again.
 """
 
 from __future__ import annotations
@@ -50,7 +54,7 @@ from cluster_core.graph.model.entities import Vertex
 from cluster_core.replication.locking.claims import Claim, group_of_key
 from cluster_core.storage import keys
 from cluster_core.txn.advisory_locks import LOCKS_MAX, EntityKey
-from cluster_core.txn.claims.claimant import Claimant
+from cluster_core.txn.claims.claimant import Claimant, WaitFailed
 from cluster_core.txn.claims.write_check import needed_claim
 from cluster_core.txn.items import TransactionItem
 
@@ -80,6 +84,8 @@ class WriteLocks:
     _builder: ClaimBuilder | None = None
     _floor: Timestamp = 0
     _losses = 0
+    _may_skip = _is_optimistic = False
+    """True during a statement that may respond without claims, and once such statements do."""
     _advisory: tuple[EntityKey, ...] = ()
 
     def __init__(self, context: StatementContext, activity: Activity) -> None:
@@ -102,15 +108,17 @@ class WriteLocks:
 
     # Statements and the end.
 
-    def begin_statement(self) -> None:
+    def begin_statement(self, *, is_commit: bool = False) -> None:
         self.failures = 0
+        self._may_skip = not is_commit and self._context.limits.lock_waits == "yield"
+        self._is_optimistic = self._may_skip and (self._is_optimistic or self.was_passed)
         if self._claimant is not None:
             self._losses = self._claimant.losses
             self._claimant.begin_statement()
 
-    def end_statement(self) -> None:
+    def end_statement(self, expires: float) -> None:
         if self._claimant is not None:
-            self._claimant.end_statement()
+            self._claimant.end_statement(expires)
 
     async def require_held(self, deadline: float) -> None:
         if self._claimant is not None:
@@ -145,6 +153,8 @@ class WriteLocks:
         self, store: SnapshotStore, deadline: float, *, is_contended: bool
     ) -> bool:
         """Lock the targets of a statement in an explicit transaction, and perhaps reserve."""
+        if self._is_optimistic:
+            return True
         changes, reserving = store.changes, self._context.claimants.reserving
         has_reserved = self._activity.number in reserving
         may_reserve = bool(changes.touched) and (has_reserved or len(reserving) < PRECAUTIONS_MAX)
@@ -162,7 +172,7 @@ class WriteLocks:
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
         """Reserve what a contended statement that only reads has searched, unless it must wait."""
-        if not (_has_searched(store) and self._has_claims):
+        if self._is_optimistic or not (_has_searched(store) and self._has_claims):
             return True
         claimant = self._begin()
         claim = (await self._build(store, Extent.READS)).beyond(claimant.claimed)
@@ -183,6 +193,7 @@ class WriteLocks:
 
     async def unblock(self, store: SnapshotStore, error: KotobaError, deadline: float) -> bool:
         """Wait for the claims that have blocked the commit of ``store`` with ``error``."""
+        self._builder = None  # the locks of earlier statements may be lost
         claim = await self._build(store, Extent.LOCKS)
         claim.add(needed_claim([error]))
         return await self._acquire(claim, store.snapshot_reader.timestamp, deadline)
@@ -239,8 +250,16 @@ class WriteLocks:
         return True
 
     async def _acquire(self, claim: Claim, since: Timestamp, deadline: float) -> bool:
-        with self._context.admission.waiting(self._activity):
-            return await self._begin().acquire(claim, since, deadline) or not since
+        claimant = self._begin()
+        try:
+            with self._context.admission.waiting(self._activity):
+                return await claimant.acquire(claim, since, deadline) or not since
+        except WaitFailed:
+            if not self._may_skip:
+                raise
+        claimant.give_up()
+        self._is_optimistic = True
+        return True
 
     async def _queue(self, claim: Claim, since: Timestamp, deadline: float) -> bool:
         """Take advisory locks instead, in a cluster with servers of an earlier release."""
