@@ -3,7 +3,7 @@
 import asyncio
 import random
 
-__all__ = ["drop_claims"]
+__all__ = ["drop_all_claims", "drop_claims"]
 
 _MEAN_PAUSE_S = 0.05
 
@@ -19,3 +19,10 @@ async def drop_claims(world, until, on_drop):
                 world.note(f"the claims of {number} are dropped")
                 table.release(number)
                 on_drop()
+
+
+def drop_all_claims(world):
+    for node in world.nodes:
+        table = node.database.router.scope.claims
+        for number in list(table.holders):
+            table.release(number)

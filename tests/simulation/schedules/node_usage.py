@@ -12,19 +12,13 @@ from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import DeleteNode
 from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.clients.workload import History
+from tests.simulation.harness.lost_claims import drop_all_claims
 from tests.simulation.schedules.open_transactions import COPY, Session, prepared
 from tests.simulation.schedules.predicates import READ_VERTEX, searching
 from tests.simulation.schedules.progress import cypher
 from tests.simulation.schedules.steps import HeldUp, at_rest, execute, read, update
 
 LINK = "MATCH (a), (b) WHERE elementId(a) = $a AND elementId(b) = $b CREATE (a)-[:T]->(b)"
-
-
-def drop_all_claims(world):
-    for node in world.nodes:
-        table = node.database.router.scope.claims
-        for number in list(table.holders):
-            table.release(number)
 
 
 async def filter_by_a_changing_property(world):
