@@ -48,8 +48,10 @@ class Image(msgspec.Struct, array_like=True, frozen=True):
     values: tuple[tuple[str, bytes], ...] = ()
 
     def may_match(self, read: PredicateRead) -> bool:
-        labels = read.labels if self.labels is None else self.labels
-        return read.admits(self.kind, labels) and all(read.allows(*pair) for pair in self.values)
+        for name, key in self.values:
+            if not read.allows(name, key):
+                return False
+        return read.admits(self.kind, read.labels if self.labels is None else self.labels)
 
 
 class Claim(msgspec.Struct, array_like=True):
@@ -128,15 +130,17 @@ class Claim(msgspec.Struct, array_like=True):
             return True
         if not other.is_reservation:
             return False
+        if self.writes and _intersect(self.writes, other.reads):
+            return True
         is_used = overlap(self.changed, other.usage)
-        shared = self.locks.keys() & other.reads.keys()
+        shared = self.locks and self.locks.keys() & other.reads.keys()
         if shared and (is_used or not all(map(keys.is_entity, shared))):
             return True
-        return _intersect(self.writes, other.reads) or any(
-            any(map(image.may_match, other.classes))
-            or ((is_used or image.is_new) and any(map(image.may_match, other.predicates)))
-            for image in self.images
-        )
+        for image in self.images:
+            reads = other.classes + other.predicates if is_used or image.is_new else other.classes
+            if any(map(image.may_match, reads)):
+                return True
+        return False
 
     def reserved(self) -> list[ReadSet]:
         """Return the read sets that no other write may touch, in any partition, besides locks."""
@@ -199,7 +203,7 @@ def _read_set(
 
 
 def _intersect(first: Keys, second: Keys) -> bool:
-    return not first.keys().isdisjoint(second.keys())
+    return bool(first) and not first.keys().isdisjoint(second.keys())
 
 
 def _without(wanted: Keys, held: Keys) -> Keys:

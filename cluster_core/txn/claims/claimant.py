@@ -325,7 +325,7 @@ class Claimant:
         """Ask each server until it grants. Return None if all claims have to be sent again."""
         unsent = self._route(claim)
         servers, is_current, passes = list(unsent), True, list[int]()
-        poll_s = POLL_S_MIN if self._asked else POLL_S_MAX
+        poll_s = POLL_S_MIN if any(self._asked.values()) else POLL_S_MAX
         while servers:
             node, now = servers[0], within(0)
             is_urgent = now >= patience

@@ -194,11 +194,11 @@ class ClaimLeader:
             await time_slice.yield_if_used_up()
             time_slice.work += len(read_set.entries) + len(read_set.lists)
             _, evaluation = self._router.leading(group)
-            while (intent := conflicting_writer(evaluation, read_set)) is not None:
+            while evaluation.is_writing and (intent := conflicting_writer(evaluation, read_set)):
                 if not await _wait(evaluation.locks.released(intent.locks[0][0]), until):
                     return None
                 _, evaluation = self._router.leading(group)
-            if is_current:
+            if is_current and (read_set.entries or evaluation.is_written_after(read_set.since)):
                 try:
                     validate_read_set(evaluation, read_set, self._limits)
                 except (Outdated, Conflict):
