@@ -60,7 +60,7 @@ class ContendedWrites:
         self._stop = threading.Event()
         self._serials = itertools.count()
         self._values: list[int] = []
-        """What the acknowledged increments have returned."""
+        """The results of the acknowledged increments."""
         self._unknown_increments: list[Exception] = []
         self._merged: list[tuple[str, int, str]] = []
         """The label, key and element id of each acknowledged MERGE."""

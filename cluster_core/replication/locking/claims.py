@@ -64,7 +64,7 @@ class Claim(msgspec.Struct, array_like=True):
     writes: Keys = {}
     """Keys that are written without a lock, such as the adjacency prefixes of new edges."""
     changed: NodeUsage | None = NO_USAGE
-    """What is changed of stored entities. None if that is not only labels and node properties."""
+    """The changed labels and properties of stored nodes. None if anything else is changed."""
     reads: Keys = {}
     predicates: list[PredicateRead] = []
     usage: NodeUsage | None = NO_USAGE

@@ -33,7 +33,7 @@ CHASED_MAX: Final = 1_024
 
 
 class Status(msgspec.Struct, array_like=True, frozen=True):
-    """What a transaction is doing."""
+    """The response to a probe for one transaction."""
 
     statement: int
     is_idle: bool

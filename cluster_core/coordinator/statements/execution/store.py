@@ -211,7 +211,7 @@ class SnapshotStore:
 
     @property
     def node_usage(self) -> NodeUsage | None:
-        """What the transaction depends on in the nodes that it has only read."""
+        """The labels and properties that matter in the nodes that were only read."""
         tracker = self.snapshot_reader.read_tracker
         if tracker is None or self._context.router.cluster_version() < CLAIMS:
             return None

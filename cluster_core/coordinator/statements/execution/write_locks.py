@@ -61,7 +61,7 @@ from cluster_core.txn.items import TransactionItem
 __all__ = ["ATTEMPTS_MAX", "WriteLocks"]
 
 _EXTENTS: Final = (Extent.READS, Extent.READS, Extent.LABELS, Extent.DATABASE)
-"""What is claimed after each failure."""
+"""The extent of the claim after each failure."""
 ATTEMPTS_MAX: Final = len(_EXTENTS) + 1
 
 PRECAUTIONS_MAX: Final = 16

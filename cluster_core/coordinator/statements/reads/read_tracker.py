@@ -104,7 +104,7 @@ class ReadTracker:
         self._deferred: list[Callable[[int], None]] = []
         self.has_missed_key = False
         self.usage: NodeUsage | None = NO_USAGE
-        """What the transaction's statements read of nodes."""
+        """The labels and properties of nodes that the transaction's statements read."""
 
     @property
     def has_searched(self) -> bool:

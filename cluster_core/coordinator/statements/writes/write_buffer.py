@@ -216,7 +216,7 @@ class WriteBuffer:
 
     @property
     def assigned(self) -> NodeUsage | None:
-        """What was assigned to stored nodes. An assignment that changes nothing depends on it."""
+        """The names assigned in stored nodes. An assignment that changes nothing reads them."""
         if self._has_replaced:
             return None
         if not (self._assigned_labels or self._assigned_names):
