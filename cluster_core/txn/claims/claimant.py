@@ -22,7 +22,7 @@ import asyncio
 import logging
 from collections.abc import Iterator
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms, part_way, within
@@ -43,7 +43,7 @@ from cluster_core.txn.claims.leader import (
 )
 from cluster_core.txn.claims.probes import PROBE, SILENCE_S, Status, chase, cycle_to_break, probe
 
-__all__ = ["IDLE_S", "Claimant", "Claimants", "WaitFailed"]
+__all__ = ["IDLE_S", "Claimant", "Claimants", "Loss", "WaitFailed"]
 
 log = logging.getLogger("kotoba.transactions")
 
@@ -60,8 +60,11 @@ POLL_S_MIN: Final = 0.025
 POLL_S_MAX: Final = 0.25
 """A waiter looks at its blockers at these intervals. Only one that holds claims can be part of a
 deadlock, and starts with the shorter one."""
-MARGIN_S: Final = 0.02
-"""A wait ends this long before its deadline, so that the error can name the cause."""
+MARGIN_S: Final = 0.2
+"""A wait ends this long before its deadline, or a tenth of its time, so that the error which names
+the cause reaches the client's server in time."""
+
+Loss = Literal["passed", "deadlock"]
 
 
 class WaitFailed(Conflict):
@@ -113,7 +116,8 @@ class Claimant:
     """The next snapshot must not be below this."""
     losses = 0
     """The number of times that it was passed, gave way in a deadlock, or lost a leader."""
-    was_passed = False
+    loss: Loss | None = None
+    """The latest reason for which another transaction got its locks."""
     has_lost_locks = False
     """True if a lock that its client has seen was not held throughout."""
 
@@ -135,7 +139,7 @@ class Claimant:
         self._waited_s = 0.0
         self._patience_s: float | None = None
         """The waiting time that is left to the current statement, under ``yield``."""
-        self._grace_s = GRACE_S
+        self._grace_s, self._margin_s = GRACE_S, MARGIN_S
 
     @property
     def waited_s(self) -> float:
@@ -191,7 +195,7 @@ class Claimant:
         if not self._asked:
             return
         self._note_loss()
-        self.was_passed = True
+        self.loss = "passed"
         self._claimants.metrics.passed += 1
         log.warning(
             "transaction %d lost its locks to a writer that could not wait any longer (lock_waits)",
@@ -251,10 +255,11 @@ class Claimant:
         patience = began + self._patience_s if self._yields else inf
         needs_time = self._yields and (claim.locks or claim.is_reservation)
         self._gives_up_at = part_way(deadline, QUEUED_FRACTION) if needs_time else inf
+        self._margin_s = min(MARGIN_S, (deadline - began) / 10)
         self._record(claim)
         self._is_acquiring = True
         try:
-            return await self._acquire(claim, since, patience, deadline - MARGIN_S)
+            return await self._acquire(claim, since, patience, deadline - self._margin_s)
         finally:
             self._is_acquiring, self.blockers = False, []
             if self._waiting_since != inf:
@@ -338,7 +343,7 @@ class Claimant:
                 passes=passes,
                 is_urgent=is_urgent,
             )
-            grant = await self._call(node, request, deadline + MARGIN_S)
+            grant = await self._call(node, request, deadline + self._margin_s)
             if grant.has_waited and self._waiting_since == inf:
                 self._waiting_since = now
                 self._claimants.metrics.begin_wait()
@@ -435,6 +440,7 @@ class Claimant:
                 reason="deadlock",
             )
         self._note_loss()
+        self.loss = "deadlock"
         log.warning("transaction %d gave up its locks to end a deadlock", self.owner.number)
 
     def _timed_out(self) -> WaitFailed:

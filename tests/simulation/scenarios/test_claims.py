@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from cluster_core.common.activity import ClientInfo
+from cluster_core.common.security.principals import Principal
 from cluster_core.errors import Conflict
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode, DeleteNode, UpdateNode
@@ -65,6 +67,55 @@ def test_a_client_with_two_sessions_waits_for_itself_only_once(options):
 def test_all_members_of_a_deadlock_commit_if_a_replay_can_follow_the_winner():
     async def scenario(world):
         assert await lock_waits.lock_in_a_ring(world) == [None] * 3
+
+    play(1, scenario)
+
+
+def test_a_transaction_that_fails_after_giving_way_learns_of_the_deadlock():
+    async def scenario(world):
+        _, ((node, x), (other, y), _) = await prepared(world)
+        older, younger = Session(node), Session(other)
+        await older.run(INCREMENT, x=x)
+        await younger.run(INCREMENT, x=y)
+        blocked = asyncio.ensure_future(younger.run(INCREMENT, x=x))
+        await older.run(INCREMENT, x=y)
+        await older.commit()
+        await blocked
+        with pytest.raises(Conflict, match="to end a deadlock"):
+            await younger.commit()
+
+    play(1, scenario)
+
+
+def test_a_user_who_may_not_write_blocks_no_writer():
+    async def scenario(world):
+        _, ((node, _), (other, x), _) = await prepared(world)
+        principal = Principal("ada", "user:ada", (), {"*": frozenset({"access", "read"})})
+        reader = Session(node, client=ClientInfo("ada", principal=principal))
+        await reader.run(f"{X} CALL apoc.lock.read.nodes([x]) RETURN x.n", x=x)
+        await asyncio.wait_for(update(other, x, n=1), 0.2)
+        await reader.commit()
+
+    play(1, scenario, config=HOLD)
+
+
+def test_a_conflict_makes_only_the_same_user_reserve():
+    async def scenario(world):
+        _, ((node, y), (other, _), _) = await prepared(world)
+        search, create = "MATCH (r:Row) RETURN count(r)", CreateNode(("Row",), {})
+        first, retry, unrelated = (
+            Session(node, client=ClientInfo(user)) for user in ("ada", "ada", "bob")
+        )
+        await first.run(search)
+        await execute(other, create)
+        await first.run(INCREMENT, x=y)
+        assert isinstance(await outcome_of(first.commit()), Conflict)
+        await unrelated.run(search)
+        await asyncio.wait_for(execute(other, create), 0.2)
+        await retry.run(search)
+        created = await waiting(execute(other, create))
+        await retry.commit()
+        await created
 
     play(1, scenario)
 

@@ -1,7 +1,7 @@
 """Contention history: the statements whose explicit transactions have recently conflicted.
 
-A driver retries such a transaction as a new one. The retry is recognized by its statements, and
-reserves what they read before they respond (``write_locks.py``).
+A driver retries such a transaction as a new one. The retry is recognized by its user and its
+statements, and reserves what they read before they respond (``write_locks.py``).
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ class Contention:
 
     def __init__(self) -> None:
         self._until: dict[int, float] = {}
-        """By the hash of the fingerprint, since that may be long. The oldest comes first."""
+        """By a hash, since a fingerprint may be long. The oldest comes first."""
 
-    def __contains__(self, fingerprint: str) -> bool:
-        return bool(self._until) and self._until.get(hash(fingerprint), 0.0) > within(0)
+    def has(self, user: str, fingerprint: str) -> bool:
+        return bool(self._until) and self._until.get(hash((user, fingerprint)), 0.0) > within(0)
 
-    def note_conflict(self, fingerprints: Iterable[str]) -> None:
-        for key in map(hash, fingerprints):
+    def note_conflict(self, user: str, fingerprints: Iterable[str]) -> None:
+        for key in (hash((user, fingerprint)) for fingerprint in fingerprints):
             self._until.pop(key, None)
             self._until[key] = within(CONTENDED_S)
             if len(self._until) > FINGERPRINTS_MAX:

@@ -55,7 +55,7 @@ from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.scatter_gather import CHUNK
 from cluster_core.txn.atomic import UNLOCKED_ATTEMPTS
-from cluster_core.txn.claims.claimant import WaitFailed
+from cluster_core.txn.claims.claimant import Loss, WaitFailed
 from cluster_core.txn.claims.write_check import is_blocked
 from cluster_core.txn.items import StoredResponse, TransactionItem
 from cluster_core.txn.segmentation import needs_segments, segmented
@@ -82,8 +82,17 @@ CACHED_ATTEMPTS: Final = 3
 be the wider one, and must not starve a statement whose own reads stay valid.
 """
 
+_ADVICE: Final[dict[Loss | None, str]] = {
+    None: "Lock a node before you read it, or read and write in one statement with a timeout that "
+    "covers several attempts",
+    "passed": "That transaction could not wait for this one's locks any longer. Keep transactions "
+    "short, use smaller batches, or set the server's lock_waits to hold",
+    "deadlock": "This transaction gave up its locks to end a deadlock. Lock in the same order "
+    "everywhere, or in one statement",
+}
 
-def conflict(cause: KotobaError | None = None, *, was_passed: bool = False) -> Conflict:
+
+def conflict(cause: KotobaError | None = None, loss: Loss | None = None) -> Conflict:
     """Return the client's error for a failed validation: what changed, and what to do."""
     extra = cause.extra if isinstance(cause, Outdated) else {}
     if cause is not None and "limit" in extra:
@@ -91,14 +100,7 @@ def conflict(cause: KotobaError | None = None, *, was_passed: bool = False) -> C
     detail = "a concurrent transaction changed data that this one had read"
     if "cause" in extra:
         detail += f": it {extra['cause']}"
-    if was_passed:
-        advice = (
-            "That transaction could not wait for this one's locks any longer. Keep transactions "
-            "short, use smaller batches, or set the server's lock_waits to hold"
-        )
-    else:
-        advice = "Lock a node before you read it, or read and write in one statement"
-    return Conflict(f"{detail}; try again. {advice}.")
+    return Conflict(f"{detail}; try again. {_ADVICE[loss]}.")
 
 
 async def prepare_statement(
@@ -297,7 +299,7 @@ class RetryLoop:
         return None
 
     def conflict(self) -> Conflict:
-        return conflict(self.cause, was_passed=self.locks.was_passed)
+        return conflict(self.cause, self.locks.loss)
 
     async def _lock(self, store: SnapshotStore) -> bool:
         """Take the locks of an attempt. If it is stale, prepare the next and return False."""
@@ -315,7 +317,7 @@ class RetryLoop:
             self.cause = cause
         if isinstance(cause, Outdated) and not cause.has_other_indexes:
             if not self._context.router.may_try_again(self.deadline):
-                raise conflict(cause, was_passed=self.locks.was_passed)
+                raise conflict(cause, self.locks.loss)
             async with self.activity.in_time(inf):
                 await self.locks.after_failure(store, self.deadline)
             if is_speculative or (self.locks.owner and self.locks.failures < ATTEMPTS_MAX):

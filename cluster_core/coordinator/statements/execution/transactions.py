@@ -249,11 +249,12 @@ class OpenTransaction:
         self, statement: Statement, store: SnapshotStore, result: CypherResult
     ) -> bool:
         """Acquire the claims of a statement that has run. Return False if ``store`` is stale."""
-        if self._is_read_only or not self.is_open:
+        writes, principal = statement.program.access == "write", self._activity.client.principal
+        may_write = writes or principal.may("write", self._context.database)
+        if self._is_read_only or not (self.is_open and may_write):
             return True
-        deadline = store.snapshot_reader.deadline
-        is_contended = statement.program.fingerprint in self._context.contention
-        if statement.program.access == "write" or store.changes.has_read_locks:
+        deadline, is_contended = store.snapshot_reader.deadline, self._is_contended(statement)
+        if writes or store.changes.has_read_locks:
             is_current = await self._locks.before_response(
                 store, deadline, is_contended=is_contended
             )
@@ -276,10 +277,14 @@ class OpenTransaction:
                 raise
             return None
 
+    def _is_contended(self, statement: Statement) -> bool:
+        user = self._activity.client.username
+        return self._context.contention.has(user, statement.program.fingerprint)
+
     def _may_speculate(self, statement: Statement, store: SnapshotStore) -> bool:
         return (
             self._context.router.cluster_version() >= CLAIMS
-            and statement.program.fingerprint not in self._context.contention
+            and not self._is_contended(statement)
             and self._context.speculation.should_try(statement.text)
             and self._context.speculate(store.snapshot_reader)
         )
@@ -403,7 +408,9 @@ class OpenTransaction:
 
     async def _prepare_retry(self, error: BaseException) -> None:
         if isinstance(error, Conflict):
-            self._context.contention.note_conflict(self._fingerprints)
+            self._context.contention.note_conflict(
+                self._activity.client.username, self._fingerprints
+            )
             deadline = in_ms(self._context.limits.timeout_ms)
             await undo_additions(self._context.named_graphs, self._activity, deadline)
 
@@ -427,8 +434,8 @@ class OpenTransaction:
                     return await end(store, None, await commit_item(self._context, store))
                 except (Outdated, NameTaken) as error:
                     if history is None or isinstance(error, NameTaken):
-                        raise conflict(error, was_passed=self._locks.was_passed) from None
-                    failure = conflict(error, was_passed=self._locks.was_passed)
+                        raise conflict(error, self._locks.loss) from None
+                    failure = conflict(error, self._locks.loss)
                     await attempts.prepare_retry(store, error)
             try:
                 return await attempts.until_done(

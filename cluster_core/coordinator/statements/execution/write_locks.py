@@ -54,7 +54,7 @@ from cluster_core.graph.model.entities import Vertex
 from cluster_core.replication.locking.claims import Claim, group_of_key
 from cluster_core.storage import keys
 from cluster_core.txn.advisory_locks import LOCKS_MAX, EntityKey
-from cluster_core.txn.claims.claimant import Claimant, WaitFailed
+from cluster_core.txn.claims.claimant import Claimant, Loss, WaitFailed
 from cluster_core.txn.claims.write_check import needed_claim
 from cluster_core.txn.items import TransactionItem
 
@@ -103,15 +103,15 @@ class WriteLocks:
         return 0 if self._claimant is None else self._activity.number
 
     @property
-    def was_passed(self) -> bool:
-        return self._claimant is not None and self._claimant.was_passed
+    def loss(self) -> Loss | None:
+        return None if self._claimant is None else self._claimant.loss
 
     # Statements and the end.
 
     def begin_statement(self, *, is_commit: bool = False) -> None:
         self.failures = 0
         self._may_skip = not is_commit and self._context.limits.lock_waits == "yield"
-        self._is_optimistic = self._may_skip and (self._is_optimistic or self.was_passed)
+        self._is_optimistic = self._may_skip and (self._is_optimistic or self.loss == "passed")
         if self._claimant is not None:
             self._losses = self._claimant.losses
             self._claimant.begin_statement()
