@@ -234,8 +234,6 @@ def _seen_by(broken, rule, schedule, message, *, checker="schedule", config=SIM_
     )
 
 
-_CHECKED = "every write is checked against claims"
-
 MUTANTS = [
     _seen_by(
         omits_a_filtered_property,
@@ -277,35 +275,35 @@ MUTANTS = [
     ),
     _seen_by(
         lets_operations_pass_claims,
-        _CHECKED,
+        "an operation is checked against claims",
         progress.migrate_beside_updates,
         "attempts failed",
         checker="attempts",
     ),
     _seen_by(
         lets_creations_pass_claims,
-        _CHECKED,
+        "a creation is checked against claims",
         progress.aggregate_beside_creations,
         "attempts failed",
         checker="attempts",
     ),
     _seen_by(
         lets_statements_pass_claims,
-        _CHECKED,
+        "a single-partition statement is checked against claims",
         progress.aggregate_beside_statements,
         "attempts failed",
         checker="attempts",
     ),
     _seen_by(
         lets_prepares_pass_claims,
-        _CHECKED,
+        "a prepare is checked against claims",
         progress.aggregate_beside_transactions,
         "attempts failed",
         checker="attempts",
     ),
     _seen_by(
         lets_bundles_pass_claims,
-        _CHECKED,
+        "a bundle of edges is checked against claims",
         progress.count_beside_bundles,
         "attempts failed",
         checker="attempts",
