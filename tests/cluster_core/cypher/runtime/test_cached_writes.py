@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import repeat
 from random import Random
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -147,6 +148,8 @@ async def test_a_statement_that_keeps_conflicting_on_the_cache_tries_the_store(u
         return await commit(self, writing, *arguments)
 
     monkeypatch.setattr(retry.RetryLoop, "commit", after_another_write)
+    # A reservation would keep the other write away, unless it is lost.
+    monkeypatch.setattr(retry.WriteLocks, "_claim", AsyncMock(return_value=True))
     statement = """MATCH (u:User) WHERE u.n > 1990 AND apoc.text.base64Encode(toString(u.n)) <> ''
         WITH count(*) AS n CREATE (:Total) RETURN n"""
     assert await value_of(users, statement) == 10
