@@ -144,6 +144,12 @@ def patient_statements() -> Iterator[None]:
 
 
 @pytest.fixture
+def brief_locks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Pass an idle lock holder at the first look, for tests that write beside their own one."""
+    monkeypatch.setattr("cluster_core.txn.claims.claimant.IDLE_S", 0.1)
+
+
+@pytest.fixture
 def interruptible() -> Iterator[None]:
     """Let child processes receive Ctrl-C. Those of a background job (``make test &``) ignore it."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -52,6 +52,7 @@ async def admin():
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("brief_locks")
 async def test_a_transaction_is_isolated_and_loses_no_update(admin):
     tx = await admin.begin()
     await admin.run("CREATE ({n: 1})", tx)

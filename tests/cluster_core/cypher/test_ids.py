@@ -154,6 +154,7 @@ async def test_a_transaction_finds_what_it_created_and_not_what_it_deleted(clust
 
 
 @pytest.mark.parametrize("exists", [False, True], ids=["absent", "present"])
+@pytest.mark.usefixtures("brief_locks")
 async def test_a_lookup_is_validated_at_commit(cluster, exists):
     other = cluster.begin_cypher(integer_ids=True)
     ((number,),) = (await other.run("CREATE (n:Late) RETURN id(n)")).rows

@@ -198,6 +198,7 @@ async def test_an_error_ends_a_transaction(cluster: KotobaCluster) -> None:
     assert await count(cluster) == 0
 
 
+@pytest.mark.usefixtures("brief_locks")
 async def test_a_conflicting_transaction_is_replayed_if_its_results_are_unchanged(
     cluster: KotobaCluster,
 ) -> None:

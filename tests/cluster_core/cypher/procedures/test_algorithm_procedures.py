@@ -260,6 +260,7 @@ async def test_scores_can_be_stored(node, update):
 
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("is_repeated", [False, True])
+@pytest.mark.usefixtures("brief_locks")
 async def test_the_subgraph_is_in_the_read_set(storage, is_repeated):
     config = ClusterConfig(partition_count=2, storage=STORAGES[storage])
     total = "CALL algo.pageRank($config) YIELD score WITH sum(score * score) AS total"
