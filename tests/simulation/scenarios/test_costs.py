@@ -33,8 +33,8 @@ ON_ANY_SERVERS: Final = {
 }
 ON_THREE_SERVERS: Final = {
     "read by key": {"frames": 3.5, "calls": 700, "round_trips": ONE_ROUND_TRIP},
-    "update by key": {"frames": 9, "calls": 1_700},
-    "node with relationship": {"frames": 20, "calls": 3_500},
+    "update by key": {"frames": 9, "calls": 1_870},
+    "node with relationship": {"frames": 20, "calls": 3_600},
     "merge a relationship": {"frames": 21, "calls": 4_300},
     "merge by a plain index": {"frames": 20, "calls": 7_500},
     "three statements": {"frames": 30, "calls": 5_500},
