@@ -10,7 +10,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Conflict, ConstraintViolated
 from cluster_core.files.files import CsvChunk, CsvFiles
 from cluster_core.graph.model.cid import cid_text
-from cluster_core.txn.claims.claimant import GRACE_S
+from cluster_core.txn.claims.claimant import GRACE_S, QUEUED_FRACTION
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import open_transactions
 from tests.simulation.schedules.open_transactions import (
@@ -307,20 +307,25 @@ def test_workers_that_claim_the_first_job_of_a_queue_take_turns():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("timeout_ms", "commits"), [(60_000, [36]), (4_000, range(12, 18))])
-def test_a_writer_in_a_long_queue_commits_in_its_turn_or_is_refused_before(timeout_ms, commits):
+def test_a_writer_in_a_long_queue_commits_in_its_turn_or_goes_on_without_a_lock(
+    timeout_ms, commits
+):
     async def scenario(world):
         _, ((_, x), *_) = await prepared(world)
 
         async def increment(node):
             session = Session(node, timeout_ms=timeout_ms)
-            try:
-                await session.run(INCREMENT, x=x)
-            except Conflict:
-                return 0
+            await session.run(INCREMENT, x=x)
+            has_waited_out = world.loop.time() - began >= QUEUED_FRACTION * timeout_ms / 1000 - 0.1
             await asyncio.sleep(0.7 * GRACE_S)
-            await session.commit()
+            try:
+                await session.commit()
+            except Conflict:
+                assert has_waited_out, "a writer fails although it has had its turn"
+                return 0
             return 1
 
+        began = world.loop.time()
         committed = sum(await asyncio.gather(*map(increment, 12 * world.nodes)))
         assert committed in commits
         assert await read(world.nodes[0], x) == [committed]
