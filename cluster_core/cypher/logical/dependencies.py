@@ -20,12 +20,13 @@ from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.logical.analysis import expressions_of, operators_of
+from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperties, SetProperty
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.values import Kind
 
-__all__ = ["Dependencies"]
+__all__ = ["Dependencies", "Footprint"]
 
 _Aspect: TypeAlias = Literal["node property", "relationship property", "label", "type", "existence"]
 _Resource: TypeAlias = tuple[_Aspect, str | None]
@@ -62,17 +63,31 @@ class Footprint:
             self.is_serial |= other.is_serial
         return self
 
+    @property
+    def deletes(self) -> bool:
+        return _EXISTENCE in self.writes
+
     def affects(self, other: Footprint) -> bool:
-        return _overlap(self.writes, other.reads | other.writes) or any(
+        return self.is_seen_by(other) or _overlap(self.writes, other.writes)
+
+    def is_seen_by(self, other: Footprint) -> bool:
+        """Return True if ``other`` may read what this writes."""
+        return _overlap(self.writes, other.reads) or any(
             sought <= created for sought in other.sought for created in self.created
         )
 
+    def overwrites(self, other: Footprint) -> bool:
+        """Return True if both may write the same property or label of an element."""
+        return _overlap(self.writes, {it for it in other.writes if it[0] != "type"})
+
 
 def _overlap(some: set[_Resource], others: set[_Resource]) -> bool:
-    aspects = {aspect for aspect, _ in others}
+    fewer, more = sorted((some, others), key=len)
     return any(
-        aspect in aspects and (name is None or (aspect, name) in others or (aspect, None) in others)
-        for aspect, name in some
+        any(aspect == other for other, _ in more)
+        if name is None
+        else (aspect, name) in more or (aspect, None) in more
+        for aspect, name in fewer
     )
 
 
@@ -89,7 +104,7 @@ class Dependencies:
 
     def commute(self, clauses: Sequence[Clause]) -> bool:
         """Return True if each clause may run for all rows before the next one starts."""
-        return len(clauses) <= _CLAUSES_MAX and _commute(map(self._of_clause, clauses))
+        return len(clauses) <= _CLAUSES_MAX and _commute(map(self.of_clause, clauses))
 
     def is_batchable(self, query: bound_tree.Query) -> bool:
         """Like :meth:`commute`, for a subquery."""
@@ -98,7 +113,7 @@ class Dependencies:
 
     def _only_deletes(self, query: bound_tree.Query) -> bool:
         """Recognize ``MATCH (n {…}) DELETE n``, where deleting a node again changes nothing."""
-        match [it for it in operators_of(query) if self._of_clause(it) != Footprint()]:
+        match [it for it in operators_of(query) if self.of_clause(it) != Footprint()]:
             case [bound_tree.Match(graph), bound_tree.Delete([Slot(slot)])] if not query.columns:
                 others = set().union(*map(slots_of, graph.conditions)) - {slot}
                 is_alone = graph.nodes == [slot] and not graph.links
@@ -109,6 +124,16 @@ class Dependencies:
     def has_stable_list(self, foreach: bound_tree.Foreach) -> bool:
         """Return True if the lists of all rows may be evaluated before the first write."""
         return _commute([self._of_values([foreach.source]), self._of_clauses(foreach.clauses)])
+
+    def has_independent_items(self, foreach: bound_tree.Foreach) -> bool:
+        """Return True if each clause of ``foreach`` may run for all items at once.
+
+        A lone clause keeps the order of its rows, but these two evaluate all of them first.
+        """
+        match foreach.clauses:
+            case [bound_tree.Create() | bound_tree.Delete() as clause]:
+                return not self._of_values(expressions_of(clause)).is_serial
+        return len(foreach.clauses) == 1 or self.commute(foreach.clauses)
 
     def reads_graph(self, value: Expression | None) -> bool:
         """Return False only if no write can change the result of ``value``."""
@@ -149,6 +174,8 @@ class Dependencies:
                 case bound_tree.LoadCsv():
                     for slot in (clause.slot, clause.number_slot, clause.path_slot):
                         self._is_data[slot] = True
+                case bound_tree.CallProcedure(procedure) if procedure.reads_files:
+                    self._is_data.update((slot, True) for slot, _ in clause.yields)
                 case bound_tree.Foreach():
                     self._assign(clause.slot, clause.source)
                     self._trace(clause.clauses)
@@ -175,9 +202,9 @@ class Dependencies:
     # Footprints
 
     def _of_clauses(self, clauses: Iterable[Clause]) -> Footprint:
-        return Footprint().add(*map(self._of_clause, clauses))
+        return Footprint().add(*map(self.of_clause, clauses))
 
-    def _of_clause(self, clause: Clause) -> Footprint:
+    def of_clause(self, clause: Clause) -> Footprint:
         match clause:
             case bound_tree.Match():
                 return self._of_graph(clause.graph)
@@ -193,6 +220,13 @@ class Dependencies:
                 return self._of_values([clause.source]).add(self._of_clauses(clause.clauses))
             case bound_tree.CallSubquery(query) if query.writes:
                 return self._of_clauses(operators_of(query))
+            case bound_tree.CallSubquery(query):
+                return Footprint(is_serial=True).add(self._of_clauses(operators_of(query)))
+            case bound_tree.Projection() | bound_tree.LoadCsv() | Deduplicate():
+                return Footprint(is_serial=True).add(self._of_values(expressions_of(clause)))
+            case bound_tree.CallProcedure(procedure) if not procedure.writes:
+                reads = set() if procedure.reads_files else set(_EVERYTHING)
+                return Footprint(reads, sought={frozenset()} if reads else set(), is_serial=True)
         return self._of_write(clause)
 
     def _of_write(self, clause: Clause) -> Footprint:
@@ -213,7 +247,7 @@ class Dependencies:
                 return actions.add(self._of_graph(graph))
             case bound_tree.Delete(targets) if all(isinstance(it, Slot) for it in targets):
                 return Footprint(writes=set(_EVERYTHING))
-        return Footprint(is_serial=True)
+        return Footprint(set(_EVERYTHING), set(_EVERYTHING), is_serial=True)
 
     def _of_graph(self, graph: bound_tree.Graph) -> Footprint:
         found = self._of_values(graph.conditions + graph.link_conditions)
@@ -244,7 +278,8 @@ class Dependencies:
     def _of_values(self, values: Iterable[Expression | None]) -> Footprint:
         found = Footprint()
         for part in (part for value in values if value is not None for part in value.walk()):
-            found.is_serial |= isinstance(part, Nested)
+            if isinstance(part, Nested):
+                found.add(self._of_clauses(operators_of(part.query))).is_serial = True
             found.reads |= self._read_by(part)
         return found
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, cast
 
-from cluster_core.cypher.binder.bound_tree import Link, Nested
+from cluster_core.cypher.binder.bound_tree import Clause, Link, Nested
 from cluster_core.cypher.logical.demand import Demand
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
@@ -17,6 +17,7 @@ from cluster_core.cypher.planner.cardinality import Estimates
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.deduplication import Deduplicate
+from cluster_core.cypher.runtime.operators.row_order import RowOrder
 from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.cypher.values import Kind
@@ -72,6 +73,10 @@ class Statement:
     """The slots at which patterns start by searching the cache, other than by a unique key."""
     anchor: int | None = None
     """In a fragment, the slot at which its pattern must start."""
+    group_starts: dict[int, int] = field(default_factory=dict)
+    """For each clause of a write group, the first clause of that group; both by ``id()``."""
+    number_slots: dict[int, int] = field(default_factory=dict)
+    """The :attr:`RowOrder.slot` of each such clause that has been planned."""
 
     @property
     def is_cached(self) -> bool:
@@ -91,6 +96,12 @@ class Statement:
     def slot(self) -> int:
         self.width += 1
         return self.width - 1
+
+    def row_order_of(self, clause: Clause) -> RowOrder | None:
+        if (first := self.group_starts.get(id(clause))) is None:
+            return None
+        slot = self.number_slots[id(clause)] = self.slot()
+        return RowOrder(slot, self.number_slots[first])
 
     def order_tag(self) -> int | None:
         """Return a free slot if an operator must keep the order of its input rows."""
@@ -113,6 +124,15 @@ class PlanBuilder:
     """The rows may reach a write, where the last one wins, so patterns keep their order."""
     tag: int | None = None
     """The :attr:`Subplan.tag`, if an operator has needed it."""
+    row_order: RowOrder | None = None
+    """The place of the current clause in a write group."""
+    outer_row_orders: tuple[RowOrder, ...] = ()
+    """Those of the clauses that contain this pipeline."""
+
+    @property
+    def row_orders(self) -> tuple[RowOrder, ...]:
+        own = self.row_order
+        return self.outer_row_orders if own is None else (*self.outer_row_orders, own)
 
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
@@ -120,7 +140,7 @@ class PlanBuilder:
         variables = self.statement.formatter.named(binds)
         kind = cast("type[Stage]", stage.func)
         if issubclass(kind, OrderedStage):
-            stage = partial(stage, order_slot=self.order_slot)
+            stage = partial(stage, order_slot=self.order_slot, row_order=self.row_order)
         self.statement.has_written |= issubclass(kind, OrderedStage | Delete)
         if issubclass(kind, InterleavingStage) and self.feeds_writes and self.statement.has_order:
             stage = partial(stage, order_tag=self.statement.slot())
@@ -133,6 +153,7 @@ class PlanBuilder:
         """Start a subplan of the next operator; with ``batched``, a :class:`BatchedSubplan`."""
         builder = PlanBuilder(self.statement, self.rows, max(self.rows, 1.0))
         builder.order_slot = self.statement.slot() if batched else None
+        builder.outer_row_orders = self.row_orders
         self.inner.append(builder.operators)
         return builder
 

@@ -18,6 +18,7 @@ from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
 from cluster_core.cypher.logical.operators import Deduplicate
+from cluster_core.cypher.logical.write_order import write_groups
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.parser.expressions import (
     Call,
@@ -167,6 +168,9 @@ def _builder(
         info.segment_slots,
         info.has_guards,
     )
+    for branch in query.branches if query.writes else ():
+        for group in write_groups(branch, statement.dependencies):
+            statement.group_starts.update(dict.fromkeys(map(id, group), id(group[0])))
     return PlanBuilder(statement, feeds_writes=query.writes)
 
 
@@ -217,6 +221,7 @@ def _in_turn(
     supply = Supply()
     for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
         supplied, supply = supply, Supply()
+        builder.row_order = builder.statement.row_order_of(clause)
         if isinstance(clause, bound_tree.Projection):
             plan_projection(clause, builder, supplied)
         elif isinstance(clause, bound_tree.CallSubquery):
@@ -345,7 +350,7 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
         and len(settings) <= _SHORT_MAP_KEYS
         and all(_is_columnar(it, builder) for it in settings)
     )
-    return updates.Settings(groups, sorted(slots), is_columnar)
+    return updates.Settings(groups, sorted(slots), is_columnar, builder.row_orders)
 
 
 def _is_columnar(setting: updates.Setting, builder: PlanBuilder) -> bool:
@@ -396,7 +401,7 @@ def _foreach(foreach: bound_tree.Foreach, builder: PlanBuilder) -> None:
     dependencies = builder.statement.dependencies
     outer = builder.branch(batched=dependencies.has_stable_list(foreach))
     _unwind(foreach.source, foreach.slot, outer)
-    if len(foreach.clauses) == 1 or dependencies.commute(foreach.clauses):
+    if dependencies.has_independent_items(foreach):
         _clauses(foreach.clauses, outer, Demand())
     else:
         _clauses(foreach.clauses, body := outer.branch(), Demand())

@@ -140,7 +140,7 @@ class ExecutionContext:
         self.charge_group: Callable[[int], None] | None = None
         """Counts work against the budget of the grouped subplan that is running, if any."""
         self.subqueries: dict[int, Any] = {}
-        """The state that a subquery keeps outside its pipelines, by a slot of its own."""
+        """The state that a subquery or write group keeps outside its stages, by its own slot."""
         self.governor = governor
         self._claimed_bytes = 0
         self.profile: dict[object, ResourceUsage] | None = None

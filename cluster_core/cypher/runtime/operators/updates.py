@@ -26,6 +26,7 @@ from cluster_core.cypher.runtime.context import (
 )
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.expand import make_paths
+from cluster_core.cypher.runtime.operators.row_order import RowOrder
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
     BlockingStage,
@@ -199,6 +200,8 @@ class Settings:
     """There is one group of property assignments, with constant keys. Its values allocate nothing
     and do not read the graph, so they may be evaluated for all rows before the first write.
     """
+    row_orders: tuple[RowOrder, ...] = ()
+    """For each write group that the items belong to."""
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         if self.groups:
@@ -221,7 +224,10 @@ class Settings:
         are_live = all(isinstance(it, Element) and not it.deleted for it in subjects)
         if not (are_live and await are_plain(run, maps)):
             return False
-        for subject, properties in zip(subjects, maps, strict=True):
+        for row, subject, given in zip(rows, subjects, maps, strict=True):
+            properties = given
+            for order in self.row_orders:
+                properties = order.properties(run, row, subject, properties)
             if run.store.set_properties(subject, properties):
                 run.work += size_of(subject) // 128
             run.work += _CHANGE_WORK
@@ -236,7 +242,7 @@ class Settings:
         passing = run.passing_bytes
         for group in self.groups:
             try:
-                await _set(group, run, row)
+                await _set(group, run, row, self.row_orders)
             except CypherError as error:
                 raise error.at(group[0].change.subject.start) from None
             run.work += _CHANGE_WORK
@@ -245,7 +251,9 @@ class Settings:
         run.passing_bytes = passing
 
 
-async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
+async def _set(
+    group: list[Setting], run: ExecutionContext, row: Row, orders: tuple[RowOrder, ...]
+) -> None:
     first = group[0]
     change, subject = first.change, await first.subject.value(run, row)
     if subject is None:
@@ -260,6 +268,8 @@ async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
         labels = change.labels
         if first.value is not None:
             labels = labels + label_names(await first.value.value(run, row))
+        for order in orders:
+            labels = order.labels(run, row, subject, labels)
         added, removed = (labels, ()) if change.present else ((), labels)
         run.store.set_labels(subject, add=added, remove=removed)
         return
@@ -271,6 +281,8 @@ async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
             await run.load((value,))
             value = value.current_properties()
         properties, replaces = _storable(run, value), change.replace
+    for order in orders:
+        properties = order.properties(run, row, subject, properties, replaces=replaces)
     if run.store.set_properties(subject, properties, replace=replaces):
         run.work += size_of(subject) // 128
 
@@ -297,11 +309,17 @@ class OrderedStage(BlockingStage):
 
     order_slot: int | None = None
     """In a :class:`~cluster_core.cypher.runtime.pipeline.BatchedSubplan`, its tag."""
+    row_order: RowOrder | None = None
 
     def restore_order(self) -> None:
-        """Sort the rows by input row, since a scan or an expansion may have interleaved them."""
+        """Sort the rows by input row, since a scan or an expansion may have interleaved them.
+
+        In a write group, also number them.
+        """
         if self.order_slot is not None:
             self.rows.sort(key=itemgetter(self.order_slot))
+        if self.row_order is not None:
+            self.row_order.number(self.run, self.rows)
 
 
 @dataclass

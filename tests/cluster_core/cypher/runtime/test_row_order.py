@@ -1,0 +1,158 @@
+"""Among write clauses that no read separates, the last row wins. The values are Neo4j 5.26's."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.cypher.runtime.cached.overlay import Overlay
+from tests.cluster_core.cypher.runtime.test_shared_values import spy
+from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.single_node import single_node
+from tests.simulation.harness.eager_cache import eager_cache
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+GRAPH = "UNWIND range(1, 3) AS i CREATE (:Host {i: i})-[:PORT]->(:Port {i: i})"
+EVENTS = "UNWIND ['close', 'open'] AS op MERGE (h:Host {i: 1}) "
+ON_OPEN = "FOREACH (_ IN CASE op WHEN 'open' THEN [1] END | "
+ON_CLOSE = "FOREACH (_ IN CASE op WHEN 'close' THEN [1] END | "
+PAIRS = "UNWIND [{a: 1, b: 2, t: 10}, {a: 2, b: 3, t: 20}] AS r "
+BOTH = PAIRS + "MATCH (x:Host {i: r.a}), (y:Host {i: r.b}) "
+VALUES = "MATCH (h:Host) WITH h ORDER BY h.i RETURN collect(coalesce(h.v, 0))"
+
+CASES = {
+    "foreach": (f"{EVENTS}{ON_OPEN}SET h.v = 1) {ON_CLOSE}SET h.v = 2)", [1, 0, 0]),
+    "remove": (f"{EVENTS}{ON_OPEN}SET h.v = 1) {ON_CLOSE}REMOVE h.v)", [1, 0, 0]),
+    "subqueries": (
+        EVENTS
+        + """WITH * CALL (*) { WITH * WHERE op = 'open' SET h.v = 1 }
+        CALL (*) { WITH * WHERE op = 'close' SET h.v = 2 }""",
+        [1, 0, 0],
+    ),
+    "counting subqueries": (
+        EVENTS
+        + """WITH * CALL (*) { WITH * WHERE op = 'open' SET h.v = 1 RETURN count(*) AS opened }
+        CALL (*) { WITH * WHERE op = 'close' SET h.v = 2 RETURN count(*) AS closed } FINISH""",
+        [1, 0, 0],
+    ),
+    "labels": (
+        f"""{EVENTS}{ON_OPEN}SET h:Open) {ON_CLOSE}REMOVE h:Open)
+        WITH count(*) AS done MATCH (h:Open) SET h.v = 1""",
+        [1, 0, 0],
+    ),
+    "both ends": (BOTH + "SET x.v = r.t SET y.v = r.t", [10, 20, 20]),
+    "maps": (BOTH + "SET x += {v: r.t} SET y += {v: r.t}", [10, 20, 20]),
+    "replacing first": (BOTH + "SET x = {i: r.a} SET y.v = r.t", [0, 0, 20]),
+    "replacing last": (BOTH + "SET x.v = r.t SET y = {i: r.b}", [10, 20, 0]),
+    "on match": (
+        PAIRS
+        + """MATCH (y:Host {i: r.b}) MERGE (x:Host {i: r.a}) ON MATCH SET x.v = r.t
+        SET y.v = r.t""",
+        [10, 20, 20],
+    ),
+    "a lookup between": (
+        PAIRS
+        + "MATCH (x:Host {i: r.a}) SET x.v = r.t WITH r MATCH (y:Host {i: r.b}) SET y.v = r.t",
+        [10, 20, 20],
+    ),
+    "more rows between": (
+        BOTH + "SET x.v = r.t WITH * UNWIND [1, 2] AS k SET y.v = r.t + k",
+        [10, 20, 22],
+    ),
+    "in a subquery": (
+        f"UNWIND [1, 2] AS n CALL (n) {{ {BOTH} SET x.v = r.t + n SET y.v = r.t + n }}",
+        [12, 22, 22],
+    ),
+    "in transactions": (
+        f"CALL () {{ {BOTH} SET x.v = r.t SET y.v = r.t }} IN TRANSACTIONS",
+        [10, 20, 20],
+    ),
+    # A read between the clauses, or a sort, makes each run for all rows.
+    "a read of the property": (BOTH + "SET x.v = r.t SET y.v = coalesce(y.v, 0) + 1", [10, 21, 1]),
+    "a second merge": (
+        PAIRS + "MERGE (x:Host {i: r.a}) SET x.v = r.t MERGE (y:Host {i: r.b}) SET y.v = r.t",
+        [10, 10, 20],
+    ),
+    "a sort": (BOTH + "SET x.v = r.t WITH * ORDER BY -r.t SET y.v = r.t", [10, 10, 20]),
+}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def running():
+    async with single_node(ClusterConfig(partition_count=2)) as node:
+        yield node
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def node(running):
+    await rows_of(running, "MATCH (n) DETACH DELETE n")
+    await rows_of(running, GRAPH)
+    return running
+
+
+@pytest.mark.parametrize(("statement", "values"), CASES.values(), ids=CASES)
+async def test_the_last_row_wins_unless_a_read_separates_the_clauses(node, statement, values):
+    await rows_of(node, statement)
+    assert await value_of(node, VALUES) == values
+
+
+@pytest.mark.parametrize("place", ["COUNT { (:Item) }", "size([(h)-->() | 1])"])
+async def test_a_lone_create_in_foreach_sees_the_earlier_items(node, place):
+    create = f"CREATE (h)-[:HAS]->(:Item {{place: {place}}})"
+    await rows_of(node, f"MATCH (h:Host {{i: 1}}) FOREACH (x IN [1, 2, 3] | {create})")
+    assert await value_of(node, "MATCH (n:Item) RETURN count(DISTINCT n.place)") == 3
+
+
+def _clause(random, depth=0):
+    subject, key, label = random.choice("xy"), random.choice("vw"), random.choice("AB")
+    simple = [
+        f"SET {subject}.{key} = r.t + {random.randrange(10) / 10}",
+        f"SET {subject} += r.map",
+        f"SET {subject} = r.map",
+        f"REMOVE {subject}.{key}",
+        f"SET {subject}:{label}",
+        f"REMOVE {subject}:{label}",
+    ]
+    if depth == 2 or random.random() < 0.6:
+        return random.choice(simple)
+    body = " ".join(_clause(random, depth + 1) for _ in range(random.randint(1, 2)))
+    items = f"range(1, (r.t + {random.randrange(3)}) % 3)"
+    return f"FOREACH (item{depth} IN {items} | {body})"
+
+
+async def test_a_batch_of_events_equals_the_events_one_by_one(node):
+    state = """MATCH (:Port)<--(h) WITH h, COLLECT { MATCH (h)-->(p) RETURN p.i } AS i ORDER BY i
+        RETURN collect([h.v, h.w, h:A, h:B])"""
+    reset = "MATCH (h:Host) SET h = {} REMOVE h:A:B"
+    random = Random(78)
+    for _ in range(25):
+        clauses = [_clause(random) for _ in range(random.randint(2, 4))]
+        clauses.insert(random.randrange(3), "WITH * UNWIND range(1, 1 + r.t % 2) AS copy")
+        statement = f"""UNWIND $rows AS r MATCH (x)-->(:Port {{i: r.a}})
+            MATCH (y)-->(:Port {{i: r.b}}) {" ".join(clauses)} FINISH"""
+        rows = [
+            {"a": a, "b": b, "t": t, "map": {random.choice("vw"): -t}}
+            for t in range(5)
+            for a, b in [random.sample([1, 2, 3], 2)]
+        ]
+        await rows_of(node, reset)
+        await rows_of(node, statement, rows=rows)
+        batched = await value_of(node, state)
+        await rows_of(node, reset)
+        for row in rows:
+            await rows_of(node, statement, rows=[row])
+        assert batched == await value_of(node, state), f"{statement} with {rows}"
+
+
+async def test_the_order_survives_a_lookup_on_the_column_cache():
+    statement, values = CASES["a lookup between"]
+    with eager_cache(patience_s=30, for_writes=True), spy(Overlay, "finish") as overlays:
+        async with single_node(ClusterConfig(partition_count=2)) as node:
+            await rows_of(node, GRAPH)
+            await rows_of(node, statement)
+            assert await value_of(node, VALUES) == values
+    assert overlays.call_count
