@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 from contextlib import closing
 from hashlib import sha256
+from itertools import cycle
 
 import pytest
 
@@ -71,6 +72,8 @@ def test_a_saved_form_reads_like_the_clean_file(tmp_path, content, note):
         ("word,use\nname,noun\n", [{"word": "name", "use": "noun"}]),
         ("# of pets,name\n2,Ada\n", [{"# of pets": "2", "name": "Ada"}]),
         ("A b,C\nid,int\nage,int\n", [{"A b": "id", "C": "int"}, {"A b": "age", "C": "int"}]),
+        ("#From,An Atlas,Annual\nland,n,at\nChad,1,x\n", [{"land": "Chad", "n": "1", "at": "x"}]),
+        ("Prices, net\nitem;price, EUR\nTea;2,5\n", [{"item": "Tea", "price, EUR": "2,5"}]),
         ("a,b\n,NA\nx,1\n", [{"b": "NA"}, {"a": "x", "b": "1"}]),
         ("tags\na;b\nc;d\n", [{"tags": "a;b"}, {"tags": "c;d"}]),
         ("firm,owner\nElf,Total\nTotal,\n", [{"firm": "Elf", "owner": "Total"}, {"firm": "Total"}]),
@@ -190,6 +193,48 @@ def test_short_rows_are_padded_only_on_request(tmp_path):
     assert read(tmp_path, content) == [PEOPLE[0], 3, 4, 5]
     padded = read(tmp_path, content, pad_short_rows=True)
     assert padded == [PEOPLE[0], {"id": "p2", "name": "Ben"}, {"id": "p3"}, 5]
+
+
+@pytest.mark.parametrize(
+    ("above", "header"),
+    [
+        ("", "id~title~tags~last remark"),
+        ("", "code~book title~all tags~remark"),
+        ("", "code~title~tags (a^b)~remark"),
+        ("", "code~title~town^ state~remark"),
+        ("Books, by tag\n", "code~title~all tags~remark"),
+        ("Books; March; draft\n\n", "id~title~tags~remark"),
+        ("# By hand, in 2024\n# a|b; c\n#\n", "id~title~tags~remark"),
+        ("# By hand, in 2024\n#\n", "#code~book title~all tags~remark"),
+    ],
+)
+@pytest.mark.parametrize(("delimiter", "separator"), [",|", ",;", ";,", "\t,", "|;"])
+def test_lists_and_short_rows_do_not_hide_the_delimiter(
+    tmp_path, above, header, delimiter, separator
+):
+    names = header.replace("^", separator).split("~")
+    for widths, tags, pads in ((3, 3, 3), "ab", True), ((3, 4, 3), "ab", False), ((4,), "abcde", 0):
+        full = [[f"b{n}", "Mill", separator.join(tags), "fine"] for n in range(1, 7)]
+        rows = [row[:width] for row, width in zip(full, cycle(widths))]
+        content = above + "".join(delimiter.join(row) + "\n" for row in [names, *rows])
+        assert read(tmp_path, content, pad_short_rows=bool(pads)) == [
+            dict(zip(names, row, strict=False)) if pads or len(row) == 4 else line
+            for line, row in enumerate(rows, 2 + above.count("\n"))
+        ]
+
+
+def test_a_short_row_may_begin_like_a_comment(tmp_path):
+    content = "hex,name,remark\n#f00,red\n# warm, cold\nnone,clear\n#00f,blue,dark\n"
+    assert [row["name"] for row in read(tmp_path, content, pad_short_rows=True)] == [
+        "red",
+        "clear",
+        "blue",
+    ]
+
+
+def test_a_given_header_finds_the_delimiter_of_short_rows(tmp_path):
+    found = read(tmp_path, "b1\ta,b,c\nb2\td\n", node_header="id,tags,note", pad_short_rows=True)
+    assert found == [{"id": "b1", "tags": "a,b,c"}, {"id": "b2", "tags": "d"}]
 
 
 @pytest.mark.parametrize("delimiter", ["::", "||", "\t|\t", " +++$+++ ", "<SEP>"])

@@ -14,6 +14,8 @@ __all__ = [
     "declares_roles",
     "filled",
     "has_known_name",
+    "is_spaced",
+    "is_surely_header",
     "is_units_row",
     "looks_like_data",
     "title_count",
@@ -46,9 +48,15 @@ def has_known_name(fields: Sequence[str]) -> bool:
     return declares_roles(names) or any(map(_KNOWN_NAME.fullmatch, names))
 
 
-def _is_surely_header(fields: Sequence[str]) -> bool:
+def is_surely_header(fields: Sequence[str]) -> bool:
     names = [field.strip().casefold() for field in fields]
     return has_known_name(fields) and not any(map(_NUMBER_OR_DATE.fullmatch, names))
+
+
+def is_spaced(record: Record) -> bool:
+    """Test whether a space follows each delimiter, as in a sentence."""
+    later = list(filter(None, record.fields[1:]))
+    return bool(later) and all(f" {field}" in record.text for field in later)
 
 
 def title_count(records: Sequence[Record]) -> int:
@@ -68,26 +76,53 @@ def _is_title(record: Record, below: Sequence[Record], *, is_apart: bool) -> boo
         return False
     width = sorted(map(len, rows))[len(rows) // 2]
     usual = max(map(filled, rows))
-    header_follows = any(_is_surely_header(row) and filled(row) > 1 for row in rows[:10])
+    header_follows = any(is_surely_header(row) and filled(row) > 1 for row in rows[:10])
     if record.text.startswith(("#", "//", "```")):  # "#,name" and "# from,to" may be headers
         is_last = not below[0].text.startswith("#")
         is_header = has_known_name(fields) or fields[:1] == ["#"] or " " not in record.text
         fits = own == len(fields) == width and (width > 1 or record.text[1:2].isalpha())
-        return header_follows or not (is_last and fits and is_header)
+        is_header = is_last and ((fits and is_header) or _names_rows(record, below))
+        return header_follows or not is_header
     if record.why:
         return header_follows
-    if _is_surely_header(fields) and (own > 1 or " " not in record.text.strip() or width == 1):
+    if is_surely_header(fields) and (own > 1 or " " not in record.text.strip() or width == 1):
         return False
     is_phrase = any(mark in record.text.strip() for mark in " :")
     if own == 1 < usual and fields[0].strip():
         return is_phrase or is_apart or header_follows or len(fields) > 1
     if own < usual and fields[0].strip():
-        return header_follows or (is_apart and len(fields) != width)
-    is_plain = _is_surely_header(rows[0]) and not any(" " in name.strip() for name in rows[0])
+        is_sentence = is_spaced(record) and _is_full_header(below, usual)
+        return header_follows or is_sentence or (is_apart and len(fields) != width)
+    is_plain = is_surely_header(rows[0]) and not any(" " in name.strip() for name in rows[0])
     if is_plain and len(fields) == width and not is_apart:  # Data such as "id,integer" may follow.
         has_numbers = any(_NUMBER_OR_DATE.fullmatch(cell) for row in rows[1:] for cell in row)
         is_plain = has_numbers or declares_roles(rows[0]) or bool(_PROSE.search(record.text))
     return is_phrase and (is_plain or (header_follows and (is_apart or len(fields) != width)))
+
+
+def _is_full_header(records: Sequence[Record], width: int) -> bool:
+    top, *rows = records
+    is_full = filled(top.fields) == width and not is_spaced(top)
+    return is_full and not any(map(_NUMBER_OR_DATE.fullmatch, top.fields)) and bool(rows)
+
+
+def _names_rows(comment: Record, below: Sequence[Record]) -> bool:
+    """Test whether a comment has a name for each field of the rows, which have no other header."""
+    first, *rows = (one for one in below if not one.text.startswith("#"))
+    names, is_attached = comment.fields, not comment.text.startswith("# ")
+    if not 2 < filled(first.fields) <= filled(names) == len(names) or comment.text[0] != "#":
+        return False
+    if " " in names[0].lstrip("# ") or is_spaced(comment):
+        return False
+    is_exceeded = any(filled(one.fields[len(names) :]) for one in rows)
+    if is_exceeded or any(map(_NUMBER_OR_DATE.fullmatch, names)):
+        return False
+    heads_numbers = any(
+        _NUMBER_OR_DATE.fullmatch(cell) and not _NUMBER_OR_DATE.fullmatch(name)
+        for one in rows[:1]
+        for name, cell in zip(first.fields, one.fields, strict=False)
+    )
+    return looks_like_data(first.fields, rows) or (is_attached and not heads_numbers)
 
 
 def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:
@@ -105,9 +140,10 @@ def is_units_row(fields: Sequence[str], below: Sequence[Record]) -> bool:
 
 def looks_like_data(fields: Sequence[str], below: Sequence[Record]) -> bool:
     """Test whether a supposed header has a value like those in its column."""
-    if declares_roles(fields) or _is_surely_header(fields):
+    if declares_roles(fields) or is_surely_header(fields):
         return False
     rows = [one.fields for one in below if len(one.fields) == len(fields) and one.fields != fields]
+    rows = rows or [one.fields for one in below if len(one.fields) > len(fields)]
     values = {field.strip() for row in rows for field in row}
     for place, name in enumerate(map(str.strip, fields)):
         column = [text for row in rows if (text := row[place].strip())]

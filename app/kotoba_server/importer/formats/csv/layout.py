@@ -11,12 +11,15 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
+from statistics import median_low
 from typing import Final
 
 from cluster_core.files.errors import Unreadable
 from kotoba_server.importer.formats.csv.headings import (
     filled,
     has_known_name,
+    is_spaced,
+    is_surely_header,
     is_units_row,
     looks_like_data,
     title_count,
@@ -75,9 +78,7 @@ def layout_of(source: Source, text: TextFile, head: Sequence[str]) -> Layout:
         if delimiter != source.delimiter:
             notes.append(f"delimiter {_shown(delimiter)}")
     dialect = _quoting(source, delimiter, body, notes)
-    records = _records(body, replace(dialect, skips_spaces=True), skipped)
-    if options.comment:
-        records = [one for one in records if not one.text.startswith(options.comment)]
+    records = _uncommented(source, _records(body, replace(dialect, skips_spaces=True), skipped))
     top, header = _header(source, dialect, records, notes)
     if not is_decoded("".join(header)) or "\0" in "".join(header):
         raise Unreadable(f"the header is {text.why_invalid} text; give --encoding")
@@ -118,38 +119,117 @@ def _records(body: str, dialect: Dialect, before: int = 0, width: int = 0) -> li
     return list(islice(RecordReader(lines, dialect, width), _RECORDS))
 
 
+def _uncommented(source: Source, records: list[Record]) -> list[Record]:
+    comment = source.options.comment
+    return [one for one in records if not (comment and one.text.startswith(comment))]
+
+
 # Dialect
 
 
+@dataclass(frozen=True, slots=True)
+class _Split:
+    """The first lines, as one delimiter divides them."""
+
+    delimiter: str
+    top: Record | None = None
+    """The header, unless an option gives it."""
+    width: int = 0
+    """The number of columns, or 0 if there is only one."""
+    rows: Sequence[Record] = ()
+
+    @property
+    def fit(self) -> float:
+        """About the share of the rows that have as many fields as the header."""
+        fitting = sum(len(row.fields) >= self.width and self._holds(row) for row in self.rows)
+        return round((fitting + 1) / (len(self.rows) + 1), 1) if self.width else 0
+
+    @property
+    def is_table(self) -> bool:
+        """True if most rows are divided and fit below the header, though perhaps short."""
+        divided = sum(len(row.fields) > 1 and self._holds(row) for row in self.rows)
+        return bool(self.width) and 2 * divided > len(self.rows)
+
+    @property
+    def is_prose(self) -> bool:
+        return self.top is not None and is_spaced(self.top)
+
+    @property
+    def cuts_brackets(self) -> bool:
+        """True if it divides a name such as ``tags (a|b)``."""
+        names = self.top.fields if self.top else ()
+        return any(name.count("(") != name.count(")") for name in names)
+
+    @property
+    def usual_width(self) -> int:
+        return median_low(len(row.fields) for row in self.rows) if self.rows else self.width
+
+    def _holds(self, row: Record) -> bool:
+        return not filled(row.fields[self.width :])
+
+
 def _delimiter(source: Source, body: str) -> str:
-    """Choose the delimiter that gives the header and most rows the same number of fields."""
+    """Choose the delimiter that gives the header and most rows the same number of fields.
+
+    The separator of lists within cells may do that too, and better if the rows are short. So any
+    other delimiter that makes a table can overrule the choice.
+    """
     candidates = dict.fromkeys(source.delimiter + _DELIMITERS)
     is_plain_text = not re.search(r"(?i)\.[ct]sv", source.path.name)
     if is_plain_text and DOUBLE_COLONS.match(body):
         candidates["::"] = None
-    scores = {one: _score(source, one, body) for one in candidates}
-    best = max(scores, key=scores.__getitem__)
-    if scores[best][1]:
-        return best
-    fit, width = _score(source, " ", body)
-    is_table = source.kind == "edges" or (is_plain_text and fit == 1 and _SPACED_NAMES.match(body))
-    return " " if width and is_table else source.delimiter
+    splits = [_split(source, one, body) for one in candidates]
+    best, *others = sorted(splits, key=lambda one: (one.fit, one.width), reverse=True)
+    for other in others:
+        if other.is_table and _overrules(other, best, pads=bool(source.options.pad_short_rows)):
+            best = other
+    if best.width:
+        return best.delimiter
+    spaced = _split(source, " ", body)
+    has_names = is_plain_text and spaced.fit == 1 and _SPACED_NAMES.match(body)
+    return " " if spaced.width and (source.kind == "edges" or has_names) else source.delimiter
 
 
-def _score(source: Source, delimiter: str, body: str) -> tuple[float, int]:
+def _split(source: Source, delimiter: str, body: str) -> _Split:
     if delimiter not in body and body.strip():
-        return 0, 0
-    quote = source.options.quote
-    dialect = Dialect(delimiter, '"' if quote is None else quote, skips_spaces=True)
-    records = _records(body, dialect)
+        return _Split(delimiter)
+    options = source.options
+    dialect = Dialect(delimiter, '"' if options.quote is None else options.quote, skips_spaces=True)
+    top, below = None, _uncommented(source, _records(body, dialect))
     if source.header is not None:
-        width, below = len(_given_header(source.header, dialect)), records
+        width = len(_given_header(source.header, dialect))
+    elif below:
+        top, *below = below[0 if options.skip_lines is not None else title_count(below) :]
+        width = len(top.fields)
     else:
-        titles = 0 if source.options.skip_lines is not None else title_count(records)
-        width, below = len(records[titles].fields) if records else 0, records[titles + 1 :]
-    rows = [one.fields for one in below if filled(one.fields) and not one.text.startswith("#")]
-    fitting = sum(len(row) >= width and not filled(row[width:]) for row in rows)
-    return (round((fitting + 1) / (len(rows) + 1), 1), width) if width > 1 else (0, 0)
+        width = 0
+    rows = [one for one in below if filled(one.fields) and not one.text.startswith("#")]
+    return _Split(delimiter, top, width if width > 1 else 0, rows)
+
+
+def _overrules(other: _Split, best: _Split, *, pads: bool) -> bool:
+    if other.top is not None and best.top is not None and other.top.line != best.top.line:
+        if other.top.line < best.top.line:
+            return _is_header_above(other, best.top)
+        return not _is_header_above(best, other.top)
+    if not best.is_table:
+        return True
+    if best.cuts_brackets != other.cuts_brackets:
+        return best.cuts_brackets
+    is_likelier = best.is_prose if best.is_prose != other.is_prose else pads
+    return (is_likelier or other.delimiter == "\t") and other.usual_width > best.usual_width
+
+
+def _is_header_above(upper: _Split, lower: Record) -> bool:
+    """Test whether ``lower``, which another delimiter makes the header, is a row of ``upper``. If
+    not, the header of ``upper`` is a title."""
+    assert upper.top is not None
+    row = next((one for one in upper.rows if one.line == lower.line), None)
+    if row is None or not 1 < len(row.fields) <= upper.width:
+        return is_surely_header(upper.top.fields) and not is_surely_header(lower.fields)
+    if is_surely_header(upper.top.fields) != is_surely_header(lower.fields):
+        return is_surely_header(upper.top.fields)
+    return not upper.is_prose or all(is_spaced(one) for one in upper.rows if one.fields[1:])
 
 
 def _quoting(source: Source, delimiter: str, body: str, notes: list[str]) -> Dialect:
@@ -305,7 +385,14 @@ def _comment(
     if source.options.comment is not None:
         return source.options.comment
     marked = [one for one in rows if one.text.startswith("#")]
-    odd = [one for one in marked if len(one.fields) != width or filled(one.fields) == 1 < width]
+    plain = [one for one in rows if filled(one.fields) and not one.text.startswith("#")]
+    short = {len(one.fields) for one in plain or marked if len(one.fields) < width}
+    odd = [
+        one
+        for one in marked
+        if filled(one.fields) == 1 < width
+        or (len(one.fields) != width and (len(one.fields) not in short or one.text[1:2] == " "))
+    ]
     if not odd and not (marked and any(line.startswith("#") for line in above)):
         return ""
     prefix = "#" if len(odd) == len(marked) else "# "
