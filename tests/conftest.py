@@ -144,6 +144,14 @@ def patient_statements() -> Iterator[None]:
 
 
 @pytest.fixture
+def short_regex_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stop a regular expression after 25 ms, whatever the length of its text."""
+    limits_s = {"_QUICK_LIMIT_S": 0.01, "_BASE_LIMIT_S": 0.025, "_CHARACTER_LIMIT_S": 0}
+    for name, limit_s in limits_s.items():
+        monkeypatch.setattr(f"cluster_core.cypher.regex.matcher.{name}", limit_s)
+
+
+@pytest.fixture
 def brief_locks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Pass an idle lock holder at the first look, for tests that write beside their own one."""
     monkeypatch.setattr("cluster_core.txn.claims.claimant.IDLE_S", 0.1)

@@ -12,6 +12,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final
 from unicodedata import category
 
@@ -49,7 +50,7 @@ class Anchors:
         for start, end in _terminators(text, self.line_end):
             if end == len(text) or "m" in (self.line_end or ""):
                 before[start] = "\n"
-        return "".join(map("".join, zip(before, text, after, strict=True)))
+        return "".join(chain.from_iterable(zip(before, text, after, strict=True)))
 
     def _word_padding(self, text: str) -> Iterator[str]:
         if self.boundary == "U":

@@ -2,8 +2,8 @@
 
 ``matcher.py`` decides where a match runs. The library's timeout alone would not bound the work:
 
-- It reads the clock once in 256 operations, each of which may scan the whole text. So a long text
-  gets a slower, *stepwise* form of the pattern, in which each character is an operation.
+- It reads the clock once in 256 operations, each of which may scan the whole text. So only a short
+  text is matched on the event loop.
 - Compiling has no timeout, and copies a repeated part once for each required repetition. So the
   size of the result is bounded first.
 """
@@ -11,26 +11,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import lru_cache
+from time import thread_time
 from typing import Any, Final, NamedTuple
 
 from cluster_core.cypher.regex import charsets
 from cluster_core.cypher.regex.charsets import CharSet
-from cluster_core.cypher.regex.matcher import Job, Matcher
+from cluster_core.cypher.regex.linear import Found
 from cluster_core.cypher.regex.translation import LOOK_AROUND, parse_for_backtracking, refusal
-from cluster_core.errors import TooLarge
 
 __all__ = ["Backtracker"]
 
-_SCAN_MAX: Final = 1 << 15
-"""Characters of the text times members of the largest class, up to which no steps are needed."""
-_PASS_MAX: Final = 1 << 23
-"""Characters times all members: even the stepwise form seeks a first character in one operation."""
-_SLICED_SCAN_SHARE: Final = 4
-"""On the event loop a text may have a quarter of the length that needs no steps, so that 256 scans
-take about 3 ms."""
-_SLICED_LENGTH_MIN: Final = 256
+_SCAN_MAX: Final = 1 << 13
+"""Characters of the text times members of the largest class, for which 256 scans take 3 ms."""
 _MEMBERS_MAX: Final = 2_000
 """Groups and members of classes in a pattern. Each takes the library about 30 µs to parse."""
 _NODES_MAX: Final = 10_000
@@ -45,40 +39,41 @@ _REQUIRED: Final = re.compile(r"\+|\{([0-9]+)|[*?]")
 class Backtracker:
     """A compiled pattern. Raises CypherError if the pattern is refused."""
 
+    slice_s: Final = 0.001
+    """Its time on the event loop."""
+
     def __init__(self, pattern: str) -> None:
         parts, self.names, work = parse_for_backtracking(pattern)
         whole = (writer := _Writer()).alternatives(iter(parts))
-        self._text, self._plain = whole.text, _compiled(whole.text)
-        self._stepwise: Any = None
-        self._plain_length_max = _SCAN_MAX // max(writer.widest, writer.members // 8, 2)
-        self._length_max = _PASS_MAX // max(writer.members, 16)
-        self._sliced_length_max = max(
-            self._plain_length_max // _SLICED_SCAN_SHARE, _SLICED_LENGTH_MIN
-        )
-        self.groups: int = self._plain.groups
+        self._program = _compiled(whole.text)
+        length = _SCAN_MAX // max(writer.widest, writer.members // 8, 2)
+        self._sliced_length_max = max(length, min(4 * length, 256))
+        self.groups: int = self._program.groups
         self.work: int = 2 * work + 30 * writer.members + whole.nodes
         """The microseconds that compiling took."""
 
-    def matches(self, text: str, charge: Callable[[int], None], matcher: Matcher) -> bool:
-        return any(self.spans(text, charge, matcher, searches=False))
+    def fits_slice(self, text: str) -> bool:
+        return len(text) <= self._sliced_length_max
 
-    def spans(
-        self, text: str, charge: Callable[[int], None], matcher: Matcher, *, searches: bool
-    ) -> Iterator[Any]:
-        """See :meth:`Matcher.spans`."""
-        job = Job(self._program(text, charge), text, searches, len(text) <= self._sliced_length_max)
-        return matcher.spans(job, charge)
+    def matches(self, text: str, end_s: float) -> bool:
+        """Raises TimeoutError at the thread time ``end_s``."""
+        return self._program.fullmatch(text, concurrent=False, timeout=_left_s(end_s)) is not None
 
-    def _program(self, text: str, charge: Callable[[int], None]) -> Any:
-        if len(text) <= self._plain_length_max:
-            return self._plain
-        if len(text) > self._length_max:
-            message = f"this regular expression backtracks, so it takes {self._length_max:,}"
-            raise TooLarge(f"{message} characters at most", limit=self._length_max)
-        if self._stepwise is None:
-            charge(self.work)
-            self._stepwise = _compiled(re.sub(r"\[.*?\]", r"(?:\g<0>|(*FAIL))", self._text))
-        return self._stepwise
+    def find_all(self, text: str, end_s: float) -> Iterator[Found]:
+        """Yield the matches from left to right. Raises TimeoutError like :meth:`matches`."""
+        search, position = self._program.search, 0
+        while position <= len(text):
+            if (match := search(text, position, concurrent=False, timeout=_left_s(end_s))) is None:
+                return
+            start, end = match.span()
+            yield start, end, [match[0], *match.groups()]
+            position = end + (start == end)
+
+
+def _left_s(end_s: float) -> float:
+    if (left_s := end_s - thread_time()) <= 0:
+        raise TimeoutError
+    return left_s
 
 
 def _compiled(text: str) -> Any:

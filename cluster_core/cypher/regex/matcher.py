@@ -1,52 +1,46 @@
-"""Time slicing of backtracking matches, so that one that explodes does not hold the event loop.
+"""Scheduling of regular expressions, so that a long or explosive match holds up nothing short.
 
-A match gets a slice of 1 ms on the loop, which is enough for nearly all. Otherwise it raises
-:class:`SlowMatch`. The statement then waits for the worker process (``worker.py``), which has the
-full time limit, and evaluates the expression again with the outcome at hand.
+A job gets a slice of a few milliseconds on the event loop, which is enough for nearly all.
+Otherwise it raises :class:`SlowMatch`. The statement then waits for a worker process
+(``worker.py``), and evaluates the expression again with the result at hand.
+
+The workers form a feedback queue of two levels. The first gives each job a tenth of a second. Only
+what needs more, or has a long text, waits for the second, which has the full time limit.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable
+from contextlib import suppress
 from time import thread_time
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduler import lose_priority
-from cluster_core.cypher.regex.worker import MATCH_WORK, Outcome, Worker, find
+from cluster_core.cypher.regex.jobs import Job
+from cluster_core.cypher.regex.linear import Linear
+from cluster_core.cypher.regex.worker import Worker
+from cluster_core.cypher.regex.worker_process import MEMORY_BYTES_MAX
 from cluster_core.errors import Overloaded, TooLarge
 
-__all__ = ["TIME_S_MAX", "Job", "Matcher", "SlowMatch"]
+__all__ = ["Matcher", "SlowMatch"]
 
-TIME_S_MAX: Final = 0.025
-_CHARACTER_S: Final = 2e-6
-_LONG_TIME_S_MAX: Final = 0.1
-"""A text gets further time for each character, up to this in all."""
-_SLICE_S: Final = 0.001
-_UNPAUSED_S_MAX: Final = 0.003
-"""After so much matching without a pause, the further matches of an expression get no slice."""
-_WORKER: Final = Worker()
-
-
-class Job(NamedTuple):
-    """A match of a whole text, or all searches in it. Those share one time limit."""
-
-    program: Any
-    text: str
-    searches: bool
-    fits_slice: bool
-    """False if the library could run for much longer than a slice before it reads the clock."""
-
-    @property
-    def key(self) -> Hashable:
-        return self.program.pattern, self.text, self.searches
-
-    @property
-    def limit_s(self) -> float:
-        return min(TIME_S_MAX + _CHARACTER_S * len(self.text), _LONG_TIME_S_MAX)
+_BASE_LIMIT_S: Final = 1.0
+_CHARACTER_LIMIT_S: Final = 20e-6
+"""The CPU time that a job may take: this much at least, and more for each character of its text."""
+_QUICK_LIMIT_S: Final = 0.1
+_QUICK_LENGTH_MAX: Final = 1 << 17
+_FALLBACK_LIMIT_S: Final = 0.4
+_UNPAUSED_SLICES_MAX: Final = 3
+"""After so much matching without a pause, the further jobs of an expression get no slice."""
+_JOB_WORK: Final = 10
+_HINT: Final = "avoid nested or leading repetition, or shorten the text"
+_QUICK_WORKER: Final = Worker()
+_SLOW_WORKER: Final = Worker()
 
 
 class SlowMatch(Exception):
-    """Signals that ``job`` needs the worker. This is control flow, and never reaches a client."""
+    """Signals that ``job`` needs a worker. This is control flow, and never reaches a client."""
 
     def __init__(self, job: Job) -> None:
         super().__init__()
@@ -54,58 +48,75 @@ class SlowMatch(Exception):
 
 
 class Matcher:
-    """Runs the jobs of one statement, whose expressions may each do ``work_max`` of work.
+    """Runs the jobs of one statement.
 
     Without threads, as in the simulator, a job runs inline and its charge depends on no clock.
     """
 
-    __slots__ = ("_has_threads", "_work_max", "memo", "unpaused_s")
+    __slots__ = ("_has_threads", "_limits", "memo", "unpaused_s")
 
-    def __init__(self, work_max: int, *, has_threads: bool) -> None:
-        self._work_max, self._has_threads = work_max, has_threads
+    def __init__(self, limits: LimitConfig, *, has_threads: bool) -> None:
+        self._limits, self._has_threads = limits, has_threads
         self.unpaused_s = 0.0
         """The time of the slices since the statement last gave way."""
         self.memo: dict[Hashable, Any] | None = None
-        """While an expression is evaluated again: its outcomes, and its random values."""
+        """While an expression is evaluated again: its jobs' results, and its random values."""
 
-    def spans(self, job: Job, charge: Callable[[int], None]) -> Iterator[Any]:
-        """Yield the starts and ends of each match and its groups. Raises SlowMatch or TooLarge."""
-        charge(MATCH_WORK)
-        outcome = None if self.memo is None else self.memo.get(job.key)
-        if outcome is None and not self._has_threads:
-            outcome = find(job.program, job.text, job.searches, job.limit_s, self._work_max)
-        spans, is_complete = outcome or self._slice(job, charge)
-        width = 2 + 2 * job.program.groups
-        for start in range(0, len(spans), width):
-            yield spans[start : start + width]
-            charge(MATCH_WORK + job.program.groups)
-        if not is_complete:
-            raise SlowMatch(job) if outcome is None else _too_slow()
+    def run(self, job: Job, charge: Callable[[int], None]) -> Any:
+        """Return the result of a job. Raises SlowMatch or TooLarge."""
+        charge(_JOB_WORK)
+        if self.memo is not None and job in self.memo:
+            return self.memo[job]
+        return self._slice(job, charge) if self._has_threads else _inline(job, _limit_s(job))
 
-    async def finish(self, job: Job) -> Outcome:
-        """Run a job in the worker. Raises Overloaded if that cannot be started, or dies."""
+    async def finish(self, job: Job) -> Any:
+        """Run a job in a worker. Raises TooLarge, or Overloaded if the worker keeps failing."""
         lose_priority()
-        outcome = await _WORKER.find(
-            job.program, job.text, job.searches, job.limit_s, self._work_max
-        )
-        if outcome is None:
-            raise Overloaded("the process that matches slow regular expressions has failed")
-        return outcome
+        try:
+            if len(job.text) <= _QUICK_LENGTH_MAX:
+                with suppress(TimeoutError):
+                    return await _QUICK_WORKER.run(job, _QUICK_LIMIT_S, self._limits)
+            return await _SLOW_WORKER.run(job, _limit_s(job), self._limits)
+        except TimeoutError:
+            raise _too_slow(_limit_s(job)) from None
+        except MemoryError:
+            message = f"this regular expression needs more than {MEMORY_BYTES_MAX >> 20} MiB"
+            raise TooLarge(f"{message} for one string: {_HINT}", limit=MEMORY_BYTES_MAX) from None
+        except Overloaded:  # a program that embeds a server may be unable to start Python
+            if isinstance(program := job.program(), Linear) and program.is_short(job.text):
+                return _inline(job, _FALLBACK_LIMIT_S)
+            raise
 
-    def _slice(self, job: Job, charge: Callable[[int], None]) -> Outcome:
-        if not job.fits_slice or self.unpaused_s > _UNPAUSED_S_MAX:
+    def _slice(self, job: Job, charge: Callable[[int], None]) -> Any:
+        program = job.program()
+        has_time = self.unpaused_s < _UNPAUSED_SLICES_MAX * program.slice_s
+        if not (has_time and program.fits_slice(job.text)):
             raise SlowMatch(job)
         began_s = thread_time()
-        outcome = find(job.program, job.text, job.searches, _SLICE_S, 0)
-        self.unpaused_s += (spent_s := thread_time() - began_s)
+        try:
+            result = job.run(program, began_s + program.slice_s)
+        except TimeoutError:
+            raise SlowMatch(job) from None
+        finally:
+            self.unpaused_s += (spent_s := thread_time() - began_s)
         charge(int(spent_s * 1e6))
-        if self.memo is not None and outcome[1]:
-            self.memo[job.key] = outcome
-        return outcome
+        if self.memo is not None:
+            self.memo[job] = result
+        return result
 
 
-def _too_slow() -> TooLarge:
-    limit_ms = round(1_000 * TIME_S_MAX)
-    message = f"this regular expression backtracks for more than {limit_ms} ms on one string"
-    hint = "avoid nested repetition, shorten the text, or use no look-around and no backreference"
-    return TooLarge(f"{message}: {hint}", limit=limit_ms)
+def _limit_s(job: Job) -> float:
+    return _BASE_LIMIT_S + _CHARACTER_LIMIT_S * len(job.text)
+
+
+def _inline(job: Job, limit_s: float) -> Any:
+    try:
+        return job.run(job.program(), thread_time() + limit_s)
+    except TimeoutError:
+        raise _too_slow(limit_s) from None
+
+
+def _too_slow(limit_s: float) -> TooLarge:
+    limit_ms = round(1_000 * limit_s)
+    message = f"this regular expression takes more than {limit_ms} ms on one string"
+    return TooLarge(f"{message}: {_HINT}", limit=limit_ms)

@@ -31,7 +31,6 @@ _ASSERTIONS: Final = frozenset((_LINE_START, "(?m:$)", r"\A", r"\z", r"\b", r"\B
 _CONTROLS: Final = {"t": 9, "n": 10, "f": 12, "r": 13, "a": 7, "e": 27}
 _QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
 _QUANTIFIER: Final = r"[*+?]|\{([0-9]{1,9})(?:,[0-9]{0,9})?\}"
-_UNBOUNDED: Final = re.compile(r"(?:[*+]|\{[0-9]+,\})\??")
 
 
 class Translation(NamedTuple):
@@ -41,8 +40,6 @@ class Translation(NamedTuple):
     """About the microseconds that the translation took."""
     group_numbers: dict[str, int]
     """The number of each named group."""
-    looks_far: bool
-    """A search may read much further than its match: more than a final class is repeated."""
 
     def for_empty_text(self) -> str:
         """In Java, no line starts in an empty text."""
@@ -56,20 +53,13 @@ def translate(pattern: str, *, searching: bool = False) -> Translation:
     padding = r"\C" if parser.anchors.need_padding else ""
     written = (it if isinstance(it, str) else f"(?:{padding}{_class(it)}{padding})" for it in parts)
     text = "".join(written)
-    return Translation(text, parser.anchors, parser.work, parser.names, _looks_far(parts))
+    return Translation(text, parser.anchors, parser.work, parser.names)
 
 
 def parse_for_backtracking(pattern: str) -> tuple[_Parts, dict[str, int], int]:
     """Return the parts, the numbers of the named groups, and the work. Raises CypherError."""
     parser = _Parser(pattern, searching=True, backtracking=True)
     return parser.parse(), parser.names, parser.work
-
-
-def _looks_far(parts: _Parts) -> bool:
-    match parts:
-        case [*before, "(?:", tuple(), ")", str()]:
-            parts = before
-    return any(isinstance(it, str) and _UNBOUNDED.fullmatch(it) for it in parts)
 
 
 def refusal(reason: str) -> CypherError:

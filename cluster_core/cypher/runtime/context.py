@@ -23,7 +23,8 @@ from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
-from cluster_core.cypher.regex.matcher import Job, Matcher, SlowMatch
+from cluster_core.cypher.regex.jobs import Job
+from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
 from cluster_core.cypher.sizes import ITEM_BYTES, WEIGHED_BYTES_PER_US, scalars_weight, weight
 from cluster_core.cypher.statements import Program
 from cluster_core.cypher.store import Store
@@ -153,7 +154,7 @@ class ExecutionContext:
         """The random values of the row that is being evaluated, which :meth:`resumed` repeats."""
         value_work = _UNPAUSED_VALUES * limits.cypher_value_bytes_max // _BYTES_PER_WORK
         self._unpaused_max = max(UNPAUSED_MAX, value_work)
-        self.matcher = Matcher(self._unpaused_max, has_threads=governor.has_threads)
+        self.matcher = Matcher(limits, has_threads=governor.has_threads)
         self.prepare: Callable[[str, LimitConfig, str], Awaitable[Program]] | None = None
         """Prepares the dynamic Cypher of a procedure."""
 
@@ -225,8 +226,8 @@ class ExecutionContext:
         try:
             while True:
                 if isinstance(missing, Job):
-                    outcome = memo[missing.key] = await self.matcher.finish(missing)
-                    held += (size := weight(missing.text) + outcome[0].itemsize * len(outcome[0]))
+                    result = memo[missing] = await self.matcher.finish(missing)
+                    held += (size := weight(missing.text) + weight(result))
                     self.take(kept=size)
                     await self.pause()
                 elif missing is not None:

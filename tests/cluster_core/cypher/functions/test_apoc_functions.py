@@ -12,9 +12,9 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.regex.search import searcher_of
+from cluster_core.cypher.regex.programs import program_of
 from cluster_core.errors import TooLarge
-from tests.cluster_core.cypher.regex.inline import INLINE
+from tests.cluster_core.cypher.regex.inline import found_in
 from tests.cluster_core.cypher.town import TOWN, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -284,16 +284,14 @@ async def test_functions_load_the_elements_that_they_read(town):
         ("text.distance(apoc.text.repeat('a', 9000), apoc.text.repeat('b', 9000))", TooLarge),
     ],
 )
-async def test_bad_or_excessive_arguments_are_refused(town, call, error):
+async def test_bad_or_excessive_arguments_are_refused(town, call, error, short_regex_limits):
     with pytest.raises(error):
         await value_of(town, f"RETURN apoc.{call}")
 
 
 def test_the_groups_of_a_pattern_count_towards_the_bound_of_a_search():
-    searcher, text = searcher_of("(x*)" * 500), "x" * 5_000
-    assert next(searcher.find_all(text[:9], lambda work: None, INLINE)).end == 9
-    with pytest.raises(TooLarge, match="too long for this regular expression"):
-        next(searcher.find_all(text, lambda work: None, INLINE))
+    program = program_of("(x*)" * 500, searching=True)
+    assert (program.fits_slice("x" * 9), program.fits_slice("x" * 5_000)) == (True, False)
 
 
 def test_a_search_finds_what_a_backtracking_engine_finds():
@@ -307,5 +305,4 @@ def test_a_search_finds_what_a_backtracking_engine_finds():
         while position <= len(text) and (it := re.compile(pattern).search(text, position)):
             expected.append((*it.span(), [it[0], *it.groups()]))
             position = it.end() + (not it[0])
-        found = searcher_of(pattern).find_all(text, lambda work: None, INLINE)
-        assert list(found) == expected, (pattern, text)
+        assert found_in(text, pattern) == expected, (pattern, text)

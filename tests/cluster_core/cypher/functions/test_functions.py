@@ -10,10 +10,12 @@ from typing import Any
 
 import pytest
 
+from cluster_core.common.config import LimitConfig
 from cluster_core.cypher import operators
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, FunctionContext, Signature
 from cluster_core.cypher.regex import matching
+from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
 from cluster_core.cypher.sizes import DEPTH_MAX, bounded
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.errors import TooLarge
@@ -194,5 +196,6 @@ def test_a_plain_regular_expression_does_not_backtrack() -> None:
     assert not matching.matches("a" * 10_000, "(a+)+b", work.append, INLINE)
     assert matching.matches("ÄRGER", "(?iu)är.*", work.append, INLINE)
     assert work[0] > work[1]
-    with pytest.raises(TooLarge):
-        matching.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append, INLINE)
+    on_the_loop = Matcher(LimitConfig(), has_threads=True)
+    with pytest.raises(SlowMatch):
+        matching.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append, on_the_loop)

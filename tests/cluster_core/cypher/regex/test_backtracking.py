@@ -1,17 +1,18 @@
 """Tests of the patterns that need backtracking. The expected answers are those of Java 17."""
 
 from itertools import count
+from time import thread_time
 
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.cypher.regex import backtracking, matcher, matching, worker
+from cluster_core.cypher.regex import backtracking, matcher, matching
 from cluster_core.cypher.regex.backtracking import Backtracker
-from cluster_core.cypher.regex.matcher import Job
-from cluster_core.cypher.regex.search import searcher_of
+from cluster_core.cypher.regex.linear import Linear
+from cluster_core.cypher.regex.programs import program_of
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.errors import TooLarge
-from tests.cluster_core.cypher.regex.inline import INLINE
+from tests.cluster_core.cypher.regex.inline import INLINE, found_in
 from tests.cluster_core.cypher.regex.test_regex import CASES as LINEAR_CASES
 from tests.cluster_core.cypher.town import value_of
 from tests.cluster_core.single_node import single_node
@@ -48,59 +49,41 @@ def free(work):
     pass
 
 
-@pytest.mark.parametrize("is_stepwise", [False, True])
-def test_a_pattern_matches_what_it_matches_in_java(is_stepwise, monkeypatch):
-    if is_stepwise:
-        monkeypatch.setattr(backtracking, "_SCAN_MAX", 0)
+def test_a_pattern_matches_what_it_matches_in_java():
     for pattern, accepted, others in CASES + LINEAR_CASES:
-        compiled = Backtracker(pattern)
-        assert [
-            text for text in accepted + others if compiled.matches(text, free, INLINE)
-        ] == accepted
+        compiled, end_s = Backtracker(pattern), thread_time() + 60
+        assert [text for text in accepted + others if compiled.matches(text, end_s)] == accepted
 
 
 @pytest.mark.parametrize(("pattern", "text", "expected"), SEARCHES)
 def test_a_search_finds_what_it_finds_in_java(pattern, text, expected):
-    assert list(searcher_of(pattern).find_all(text, free, INLINE)) == expected
+    assert found_in(text, pattern) == expected
 
 
 def test_only_a_pattern_that_needs_it_backtracks():
-    assert not any(isinstance(searcher_of(case[0]), Backtracker) for case in LINEAR_CASES)
+    programs = [program_of(case[0], searching=True) for case in LINEAR_CASES]
+    assert {type(program) for program in programs} == {Linear}
     assert all(
         matching.matches(accepted[0], pattern, free, INLINE) for pattern, accepted, _ in CASES
     )
 
 
-@pytest.mark.parametrize(
-    ("pattern", "length", "said"),
-    [
-        (EXPLOSIVE, 100, "backtracks for more than 25 ms"),
-        ("(?:(?!.*b).)*", 400_000, "backtracks for more than 25 ms"),
-        ("(?=a).*", 600_000, "takes 524,288 characters at most"),
-    ],
-)
-def test_a_match_that_explodes_is_stopped(pattern, length, said):
-    with pytest.raises(TooLarge, match=said):
+@pytest.mark.parametrize(("pattern", "length"), [(EXPLOSIVE, 100), ("(?:(?!.*b).)*", 400_000)])
+def test_a_match_that_explodes_is_stopped(pattern, length, short_regex_limits):
+    with pytest.raises(TooLarge, match="takes more than 25 ms"):
         matching.matches("a" * length, pattern, free, INLINE)
 
 
-def test_a_long_text_gets_more_time_up_to_a_bound():
-    times_s = [Job(None, "a" * length, False, False).limit_s for length in (0, 20_000, 500_000)]
-    assert times_s == pytest.approx([0.025, 0.065, 0.1])
-
-
 def test_the_searches_in_one_text_share_the_time_limit(monkeypatch):
-    monkeypatch.setattr(worker, "thread_time", count(0, 0.01).__next__)
-    with pytest.raises(TooLarge, match="backtracks for more than"):
-        list(searcher_of("(?=a)").find_all("a" * 9, free, INLINE))
+    monkeypatch.setattr(backtracking, "thread_time", count().__next__)
+    with pytest.raises(TimeoutError):
+        list(Backtracker("(?=a)").find_all("a" * 9, end_s=5))
 
 
 async def test_statements_use_such_patterns_and_give_way_after_each_slow_match(monkeypatch):
     async with single_node(ClusterConfig(partition_count=1)) as node:
         replaced = r"RETURN apoc.text.replace('aab', '(?<x>.)\\1(?=b)', '${x}$1-')"
         assert await value_of(node, replaced) == "aa-b"
-        with pytest.raises(TooLarge, match="backtracks for more than"):
-            await node.execute_cypher("RETURN $s =~ $p", {"s": "a" * 100, "p": EXPLOSIVE})
 
         unpaused, pause = [], ExecutionContext.pause
 
@@ -110,6 +93,7 @@ async def test_statements_use_such_patterns_and_give_way_after_each_slow_match(m
 
         monkeypatch.setattr(ExecutionContext, "pause", counted)
         monkeypatch.setattr(matcher, "thread_time", count(0, 0.02).__next__)
+        monkeypatch.setattr(backtracking, "_left_s", lambda _: 1.0)
         for statement in (
             "UNWIND range(1, 300) AS i WITH i WHERE 'n' + i =~ 'n(?!1).+' RETURN count(*)",
             "RETURN size([i IN range(1, 300) WHERE 'n' + i =~ 'n(?!1).+'])",

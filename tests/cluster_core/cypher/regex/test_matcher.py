@@ -1,24 +1,31 @@
 """Tests of the matches that leave the event loop for the worker process."""
 
 import asyncio
+import select
+import signal
 import subprocess
 import sys
 import threading
 import venv
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from random import Random
 
 import pytest
 
-from cluster_core.common.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution import retry
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FunctionContext
-from cluster_core.cypher.regex import matcher, matching, worker
+from cluster_core.cypher.regex import jobs, matcher, matching, worker
+from cluster_core.cypher.regex.backtracking import Backtracker
+from cluster_core.cypher.regex.jobs import Job
+from cluster_core.cypher.regex.linear import Linear
 from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
-from cluster_core.cypher.regex.search import searcher_of
-from cluster_core.errors import Overloaded, TooLarge
+from cluster_core.errors import OutcomeUnknown, Overloaded, TooLarge
 from tests.cluster_core.cypher.regex.inline import INLINE
 from tests.cluster_core.cypher.regex.test_backtracking import CASES, EXPLOSIVE, SEARCHES, free
+from tests.cluster_core.cypher.regex.test_regex import CASES as LINEAR_CASES
 from tests.cluster_core.cypher.town import value_of
 from tests.cluster_core.single_node import single_node
 
@@ -28,22 +35,23 @@ EXPLODING = {"s": "a" * 100, "p": EXPLOSIVE}
 
 @pytest.fixture
 def no_slice(monkeypatch):
-    """Every backtracking match is slow."""
-    monkeypatch.setattr(matcher, "_SLICE_S", 0)
+    """Every job is slow."""
+    monkeypatch.setattr(Backtracker, "slice_s", 0)
+    monkeypatch.setattr(Linear, "slice_s", 0)
 
 
 @asynccontextmanager
 async def held_worker(monkeypatch):
     """Yield an event that is set when the worker has a job, which then waits for the block."""
     loop, entered, released = asyncio.get_running_loop(), asyncio.Event(), threading.Event()
-    exchange = worker.Worker._exchange
+    exchange = worker._Process.exchange
 
     def held(self, arguments):
         loop.call_soon_threadsafe(entered.set)
         released.wait()
         return exchange(self, arguments)
 
-    monkeypatch.setattr(worker.Worker, "_exchange", held)
+    monkeypatch.setattr(worker._Process, "exchange", held)
     try:
         yield entered
     finally:
@@ -60,14 +68,16 @@ async def held_worker(monkeypatch):
         "RETURN apoc.text.regexGroups($s, $p)",
     ],
 )
-async def test_other_statements_run_while_a_match_explodes(statement, monkeypatch):
+async def test_other_statements_run_while_a_match_explodes(
+    statement, monkeypatch, short_regex_limits
+):
     async with single_node(CONFIG) as node:
         async with held_worker(monkeypatch) as entered:
             exploding = asyncio.create_task(node.execute_cypher(statement, EXPLODING))
             await entered.wait()
             assert await value_of(node, "RETURN 'ab' =~ 'a.'") is True
             assert not exploding.done()
-        with pytest.raises(TooLarge, match="backtracks for more than 25 ms"):
+        with pytest.raises(TooLarge, match="takes more than 25 ms"):
             await exploding
 
 
@@ -82,22 +92,24 @@ async def test_a_statement_that_waits_for_the_worker_can_be_cancelled(no_slice, 
         assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
 
 
-async def test_the_worker_finds_what_the_event_loop_finds(no_slice):
-    async def resumed(compute):
-        own = Matcher(1_000, has_threads=True)
-        with pytest.raises(SlowMatch) as slow:
-            compute(own)
-        own.memo = {slow.value.job.key: await own.finish(slow.value.job)}
-        return compute(own)
-
-    for pattern, accepted, others in CASES:
+async def test_the_worker_finds_what_the_event_loop_finds():
+    finish = Matcher(LimitConfig(), has_threads=True).finish
+    for pattern, accepted, others in CASES + LINEAR_CASES:
         for text in accepted + others:
-            compiled = matching.Backtracker(pattern)
-            found = await resumed(lambda own, t=text, c=compiled: c.matches(t, free, own))
-            assert found == (text in accepted)
+            assert await finish(Job(jobs.match, pattern, text)) == (text in accepted)
     for pattern, text, expected in SEARCHES:
-        search = searcher_of(pattern).find_all
-        assert await resumed(lambda own, t=text, s=search: list(s(t, free, own))) == expected
+        assert await finish(Job(jobs.groups, pattern, text)) == [groups for *_, groups in expected]
+
+
+async def test_the_worker_reports_the_errors_of_a_job(no_slice):
+    limits = LimitConfig(cypher_value_bytes_max=1 << 20)
+    async with single_node(replace(CONFIG, limits=limits)) as node:
+        for call in "replace($s, 'a', $s)", "split($s, '')", "regexGroups($s, 'a')":
+            with pytest.raises(TooLarge, match="cypher_value_bytes_max"):
+                await value_of(node, f"RETURN size(apoc.text.{call})", s="a" * 33_000)
+        assert await value_of(node, "RETURN apoc.text.replace('a', 'b', '$1')") == "a"
+        with pytest.raises(CypherError, match="names no group"):
+            await value_of(node, "RETURN apoc.text.replace('a', 'a', '$1')")
 
 
 @pytest.mark.parametrize(
@@ -146,40 +158,122 @@ async def test_a_slow_match_does_not_change_the_random_values(source, expression
 
 
 def test_the_matches_of_one_expression_share_their_time_on_the_loop():
-    own = Matcher(1_000, has_threads=True)
+    own = Matcher(LimitConfig(), has_threads=True)
     own.unpaused_s = 1.0
     with pytest.raises(SlowMatch):
         matching.matches("a", "(?=a).", free, own)
 
 
-def test_without_threads_the_charge_of_a_match_depends_on_no_clock():
+def test_without_threads_the_charge_of_a_match_depends_on_no_clock(short_regex_limits):
     work = []
-    with pytest.raises(TooLarge, match="backtracks for more than"):
+    with pytest.raises(TooLarge, match="takes more than"):
         matching.matches("a" * 100, EXPLOSIVE, work.append, INLINE)
-    assert work == [worker.MATCH_WORK]
+    assert work == [matcher._JOB_WORK]
 
 
 async def test_a_worker_that_dies_is_replaced(no_slice, monkeypatch, caplog):
     statement = "RETURN 'a' =~ '(?=a).'"
     async with single_node(CONFIG) as node:
         assert await value_of(node, statement) is True
-        matcher._WORKER._process.kill()
+        matcher._QUICK_WORKER._process.child.kill()
         assert await value_of(node, statement) is True
 
-        matcher._WORKER.stop()
+        matcher._QUICK_WORKER.stop()
         monkeypatch.setattr(worker.sys, "executable", "/nonexistent")
         with pytest.raises(Overloaded, match="has failed"):
             await node.execute_cypher(statement)
         assert "/nonexistent" in caplog.text
+        assert await value_of(node, "RETURN apoc.text.split('a b', ' ')") == ["a", "b"]
 
 
-async def test_the_worker_ends_when_its_input_closes(no_slice):
+async def test_a_worker_that_is_stopped_is_replaced(no_slice, monkeypatch):
+    def impatient(process, request):
+        monkeypatch.setattr(worker, "_SILENCE_S", 0 if process.child is stopped else silence_s)
+        return exchange(process, request)
+
+    exchange, silence_s = worker._Process.exchange, worker._SILENCE_S
+    monkeypatch.setattr(matcher, "_QUICK_LIMIT_S", 0.02)
     async with single_node(CONFIG) as node:
-        await value_of(node, "RETURN 'a' =~ '(?=a).'")
-    process = matcher._WORKER._process
-    process.stdin.close()
-    assert process.wait() == 0
-    matcher._WORKER.stop()
+        assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
+        monkeypatch.setattr(worker._Process, "exchange", impatient)
+        for text in "a", "😀" * matcher._QUICK_LENGTH_MAX:  # the second fills the socket's buffer
+            (stopped := matcher._QUICK_WORKER._process.child).send_signal(signal.SIGSTOP)
+            assert await value_of(node, "RETURN $s =~ '(?!b).+'", s=text) is True
+            assert stopped.returncode == -signal.SIGKILL
+
+
+@pytest.fixture
+async def endless(monkeypatch):
+    """No job reaches its time limit. The event is set once the slow worker has been sent one."""
+    loop, started, load = asyncio.get_running_loop(), asyncio.Event(), worker.pickle.load
+
+    def signalling(response):
+        if matcher._SLOW_WORKER._running is not None:
+            loop.call_soon_threadsafe(started.set)
+        return load(response)
+
+    await matcher._SLOW_WORKER.run(Job(jobs.match, "a", "a"), 1.0, LimitConfig())
+    monkeypatch.setattr(matcher, "_BASE_LIMIT_S", 600)
+    monkeypatch.setattr(matcher, "_QUICK_LIMIT_S", 0.02)
+    monkeypatch.setattr(worker.pickle, "load", signalling)
+    return started
+
+
+async def test_a_long_job_delays_no_short_one_and_ends_with_its_statement(no_slice, endless):
+    child = matcher._SLOW_WORKER._process.child
+    async with single_node(CONFIG) as node:
+        exploding = asyncio.create_task(node.execute_cypher("RETURN $s =~ $p", EXPLODING))
+        await endless.wait()
+        assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
+        exploding.cancel()
+        assert await value_of(node, "RETURN $s =~ '(?=a).*'", s="a" * 200_000) is True
+        assert (exploding.cancelled(), child.returncode) == (True, -signal.SIGKILL)
+
+
+async def test_a_job_ends_at_the_timeout_of_its_statement(endless):
+    async with single_node(CONFIG) as node:
+        with pytest.raises(OutcomeUnknown, match="timeout_ms"):
+            await node.execute_cypher("RETURN $s =~ $p", EXPLODING, timeout_ms=100)
+        assert await value_of(node, "RETURN $s =~ '(?=a).*'", s="a" * 200_000) is True
+
+
+async def test_a_search_that_never_reads_the_clock_is_killed(short_regex_limits):
+    text = "".join(Random(0).choices("ab", k=1_000)) * 4_000
+    await matcher._SLOW_WORKER.run(Job(jobs.match, "a", "a"), 1.0, LimitConfig())
+    child = matcher._SLOW_WORKER._process.child
+    async with single_node(CONFIG) as node:
+        with pytest.raises(TooLarge, match="takes more than 25 ms"):
+            await value_of(node, "RETURN $s =~ '[ab]*a[ab]{999}'", s=text)
+    assert child.returncode == -signal.SIGPROF
+
+
+@pytest.mark.slow
+@pytest.mark.full
+async def test_a_match_that_needs_too_much_memory_is_stopped():
+    async with single_node(CONFIG) as node:
+        with pytest.raises(TooLarge, match="needs more than 1024 MiB"):
+            await value_of(node, "RETURN $s =~ '(?:(?=.)((a))|b)*'", s="a" * 30_000_000)
+
+
+KILLED_SERVER = f"""
+import os, pickle, signal
+from cluster_core.common.config import LimitConfig
+from cluster_core.cypher.regex import jobs, worker
+
+process = worker._Process()
+process.exchange(worker.Request(jobs.Job(jobs.match, "a", "a"), 1, LimitConfig()))
+job = jobs.Job(jobs.match, {EXPLOSIVE!r}, "a" * 100)
+process._socket.sendall(pickle.dumps(worker.Request(job, 60, LimitConfig())))
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+
+
+@pytest.mark.slow
+def test_a_busy_worker_ends_with_its_killed_server():
+    with subprocess.Popen([sys.executable, "-c", KILLED_SERVER], stdout=subprocess.PIPE) as server:
+        assert server.wait() == -signal.SIGKILL
+        assert select.select([server.stdout], [], [], 30)[0]  # the worker holds the pipe as well
+        assert server.stdout.read() == b""
 
 
 async def test_a_response_that_was_not_read_answers_no_later_match(no_slice, monkeypatch):
@@ -197,7 +291,7 @@ async def test_a_response_that_was_not_read_answers_no_later_match(no_slice, mon
 async def test_the_worker_runs_no_startup_hook_that_could_print(no_slice, monkeypatch, tmp_path):
     (tmp_path / "sitecustomize.py").write_text("print('Instrumentation is on')")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    matcher._WORKER.stop()
+    matcher._QUICK_WORKER.stop()
     async with single_node(CONFIG) as node:
         assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
         assert await value_of(node, "RETURN 'b' =~ '(?=a).'") is False
@@ -207,10 +301,10 @@ async def test_the_worker_finds_the_library_that_the_server_uses(no_slice, monke
     """A program that embeds the server may have added the library's folder to ``sys.path``."""
     venv.create(tmp_path, symlinks=True)
     monkeypatch.setattr(worker.sys, "executable", str(tmp_path / "bin/python"))
-    matcher._WORKER.stop()
+    matcher._QUICK_WORKER.stop()
     async with single_node(CONFIG) as node:
         assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
-    matcher._WORKER.stop()
+    matcher._QUICK_WORKER.stop()
 
 
 FORKING = """

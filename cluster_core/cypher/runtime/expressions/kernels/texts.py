@@ -23,7 +23,7 @@ from cluster_core.columns.arrays import Array
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.strings import FEW_MAX, WHITE_SPACE
-from cluster_core.cypher.regex import matching
+from cluster_core.cypher.regex import linear, matching
 from cluster_core.cypher.runtime.context import BATCH, BatchTooLong
 from cluster_core.cypher.runtime.expressions.kernels.limits import values_max
 from cluster_core.cypher.runtime.expressions.kernels.operands import Table
@@ -54,7 +54,7 @@ _ITEMS_MAX: Final = 1_000
 """The longest list for ``IN``, which Arrow hashes again for each slice."""
 _SCANNED_BYTES_MAX: Final = 16
 """The longest substring that is sought byte by byte, which is three times as fast as Arrow."""
-_STEPS_MAX: Final = matching.STEPS_MAX // 8
+_STEPS_MAX: Final = linear.STEPS_MAX // 8
 """Bytes of a slice times instructions of the pattern."""
 _MATCHED_BYTES_MIN: Final = 8 << 10
 """Arrow compiles the pattern for each slice, which does not pay for shorter ones."""
