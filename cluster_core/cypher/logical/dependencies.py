@@ -53,11 +53,14 @@ class Footprint:
     """The labels of each node that is created."""
     is_serial: bool = False
     """The clause must get the rows of one input row at a time."""
+    map_keys: set[_Resource] = field(default_factory=set, compare=False)
+    """The keys that are read from untyped values, which Neo4j counts as reads of properties."""
 
     def add(self, *others: Footprint) -> Footprint:
         for other in others:
             self.reads |= other.reads
             self.writes |= other.writes
+            self.map_keys |= other.map_keys
             self.sought |= other.sought
             self.created |= other.created
             self.is_serial |= other.is_serial
@@ -75,6 +78,10 @@ class Footprint:
         return _overlap(self.writes, other.reads) or any(
             sought <= created for sought in other.sought for created in self.created
         )
+
+    def seems_seen_by(self, other: Footprint) -> bool:
+        """Like :meth:`is_seen_by`, as Neo4j decides it."""
+        return self.is_seen_by(other) or _overlap(self.writes, other.map_keys)
 
     def overwrites(self, other: Footprint) -> bool:
         """Return True if both may write the same property or label of an element."""
@@ -99,6 +106,8 @@ class Dependencies:
         self._has_element_parameters = info.has_element_parameters
         self._is_data: dict[int, bool] = {}
         """True for a slot that cannot contain an element, such as an item of a parameter."""
+        self._unwound: set[int] = set()
+        """Neo4j knows no type for these, since it turns a literal list into a parameter."""
         if query.writes:
             self._trace(operators_of(query))
 
@@ -170,6 +179,7 @@ class Dependencies:
         for clause in clauses:
             match clause:
                 case bound_tree.Unwind():
+                    self._unwound.add(clause.slot)
                     self._assign(clause.slot, clause.source)
                 case bound_tree.LoadCsv():
                     for slot in (clause.slot, clause.number_slot, clause.path_slot):
@@ -281,7 +291,15 @@ class Dependencies:
             if isinstance(part, Nested):
                 found.add(self._of_clauses(operators_of(part.query))).is_serial = True
             found.reads |= self._read_by(part)
+            if isinstance(part, tree.Property | tree.Subscript) and self._is_untyped(part.subject):
+                key = part.key if isinstance(part, tree.Property) else _name_in(part.index)
+                found.map_keys |= {("node property", key), ("relationship property", key)}
         return found
+
+    def _is_untyped(self, value: Expression) -> bool:
+        if isinstance(value, Slot):
+            return self._kinds[value.index] is Kind.ANY or value.index in self._unwound
+        return isinstance(value, tree.Property | tree.Subscript)
 
     def _read_by(self, part: Expression) -> set[_Resource]:
         match part:

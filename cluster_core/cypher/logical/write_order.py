@@ -6,7 +6,9 @@ operator. The results differ only where two clauses write the same property or l
 barrier between them. Those clauses form a *write group*, and
 :mod:`~cluster_core.cypher.runtime.operators.row_order` resolves their writes.
 
-A barrier lies next to the clause that reads. Neo4j may put it elsewhere between the two.
+A barrier lies next to the clause that reads. Neo4j may put it elsewhere between the two. It also
+takes ``row.name`` for a read of the property ``name`` unless it knows that ``row`` is a map. The
+results of programs depend on that, so it is the same here.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ def write_groups(clauses: Sequence[Clause], dependencies: Dependencies) -> Itera
 def _barriers(clauses: Sequence[Clause], footprints: list[Footprint]) -> list[int]:
     """Return the indexes of the clauses that start only after all earlier ones have ended."""
     found = {0, len(clauses)}
-    conflicts = _against_others(footprints, Footprint.is_seen_by)
+    conflicts = _against_others(footprints, Footprint.seems_seen_by)
     for index, (reads_earlier, reads_later) in enumerate(conflicts):
         is_eager = footprints[index].deletes or _is_eager(clauses[index])
         if is_eager or reads_earlier:

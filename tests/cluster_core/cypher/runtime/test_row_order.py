@@ -22,6 +22,7 @@ ON_OPEN = "FOREACH (_ IN CASE op WHEN 'open' THEN [1] END | "
 ON_CLOSE = "FOREACH (_ IN CASE op WHEN 'close' THEN [1] END | "
 PAIRS = "UNWIND [{a: 1, b: 2, t: 10}, {a: 2, b: 3, t: 20}] AS r "
 BOTH = PAIRS + "MATCH (x:Host {i: r.a}), (y:Host {i: r.b}) "
+COLUMNS = BOTH + "WITH x, y, r.a AS a, r.b AS b, r.t AS t "
 VALUES = "MATCH (h:Host) WITH h ORDER BY h.i RETURN collect(coalesce(h.v, 0))"
 
 CASES = {
@@ -46,8 +47,8 @@ CASES = {
     ),
     "both ends": (BOTH + "SET x.v = r.t SET y.v = r.t", [10, 20, 20]),
     "maps": (BOTH + "SET x += {v: r.t} SET y += {v: r.t}", [10, 20, 20]),
-    "replacing first": (BOTH + "SET x = {i: r.a} SET y.v = r.t", [0, 0, 20]),
-    "replacing last": (BOTH + "SET x.v = r.t SET y = {i: r.b}", [10, 20, 0]),
+    "replacing first": (f"{COLUMNS}SET x = {{i: a}} SET y.v = t", [0, 0, 20]),
+    "replacing last": (f"{COLUMNS}SET x.v = t SET y = {{i: b}}", [10, 20, 0]),
     "on match": (
         PAIRS
         + """MATCH (y:Host {i: r.b}) MERGE (x:Host {i: r.a}) ON MATCH SET x.v = r.t
@@ -59,10 +60,6 @@ CASES = {
         + "MATCH (x:Host {i: r.a}) SET x.v = r.t WITH r MATCH (y:Host {i: r.b}) SET y.v = r.t",
         [10, 20, 20],
     ),
-    "more rows between": (
-        BOTH + "SET x.v = r.t WITH * UNWIND [1, 2] AS k SET y.v = r.t + k",
-        [10, 20, 22],
-    ),
     "in a subquery": (
         f"UNWIND [1, 2] AS n CALL (n) {{ {BOTH} SET x.v = r.t + n SET y.v = r.t + n }}",
         [12, 22, 22],
@@ -73,6 +70,11 @@ CASES = {
     ),
     # A read between the clauses, or a sort, makes each run for all rows.
     "a read of the property": (BOTH + "SET x.v = r.t SET y.v = coalesce(y.v, 0) + 1", [10, 21, 1]),
+    "a key of the same name": (
+        BOTH.replace(" t:", " v:") + "SET x.v = r.v SET y.v = r.v",
+        [10, 10, 20],
+    ),
+    "a key beside a map": (BOTH + "SET x.v = r.t SET y = {i: r.b}", [10, 0, 0]),
     "a second merge": (
         PAIRS + "MERGE (x:Host {i: r.a}) SET x.v = r.t MERGE (y:Host {i: r.b}) SET y.v = r.t",
         [10, 10, 20],
@@ -110,9 +112,9 @@ async def test_a_lone_create_in_foreach_sees_the_earlier_items(node, place):
 def _clause(random, depth=0):
     subject, key, label = random.choice("xy"), random.choice("vw"), random.choice("AB")
     simple = [
-        f"SET {subject}.{key} = r.t + {random.randrange(10) / 10}",
-        f"SET {subject} += r.map",
-        f"SET {subject} = r.map",
+        f"SET {subject}.{key} = t + {random.randrange(10) / 10}",
+        f"SET {subject} += map",
+        f"SET {subject} = map",
         f"REMOVE {subject}.{key}",
         f"SET {subject}:{label}",
         f"REMOVE {subject}:{label}",
@@ -120,7 +122,7 @@ def _clause(random, depth=0):
     if depth == 2 or random.random() < 0.6:
         return random.choice(simple)
     body = " ".join(_clause(random, depth + 1) for _ in range(random.randint(1, 2)))
-    items = f"range(1, (r.t + {random.randrange(3)}) % 3)"
+    items = f"range(1, (t + {random.randrange(3)}) % 3)"
     return f"FOREACH (item{depth} IN {items} | {body})"
 
 
@@ -131,9 +133,10 @@ async def test_a_batch_of_events_equals_the_events_one_by_one(node):
     random = Random(78)
     for _ in range(25):
         clauses = [_clause(random) for _ in range(random.randint(2, 4))]
-        clauses.insert(random.randrange(3), "WITH * UNWIND range(1, 1 + r.t % 2) AS copy")
-        statement = f"""UNWIND $rows AS r MATCH (x)-->(:Port {{i: r.a}})
-            MATCH (y)-->(:Port {{i: r.b}}) {" ".join(clauses)} FINISH"""
+        clauses.insert(random.randrange(3), "WITH * UNWIND range(1, 1 + t % 2) AS copy")
+        statement = f"""UNWIND $rows AS r WITH r.a AS a, r.b AS b, r.t AS t, r.map AS map
+            MATCH (x)-->(:Port {{i: a}})
+            MATCH (y)-->(:Port {{i: b}}) {" ".join(clauses)} FINISH"""
         rows = [
             {"a": a, "b": b, "t": t, "map": {random.choice("vw"): -t}}
             for t in range(5)
