@@ -279,6 +279,9 @@ class Dependencies:
             case SetProperty(subject, key, value):
                 found = self._of_values([subject, key, value])
                 found.writes = self._properties(subject, _name_in(key))
+            case SetProperties(subject, tree.MapOf(keys) as value, replace=False):
+                found = self._of_values([subject, value])
+                found.writes = {it for key in keys for it in self._properties(subject, key)}
             case SetProperties(subject, value):
                 found = self._of_values([subject, value])
                 found.reads |= self._properties(value, None)

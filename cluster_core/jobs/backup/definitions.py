@@ -1,0 +1,84 @@
+"""The definitions that a backup saves: indexes, API keys, and the history of the catalog."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from cluster_core.catalog import journal
+from cluster_core.catalog.credentials import ApiKey
+from cluster_core.common.hlc import rfc3339
+from cluster_core.common.types import Timestamp
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, is_constraint
+from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, History, IndexLife, Span
+from cluster_core.jobs.backup.sources import Part
+from cluster_core.replication.evaluation import Evaluation
+
+__all__ = ["archived_indexes", "archived_key", "history_of"]
+
+
+def archived_indexes(catalog: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
+    """List the current indexes. A constraint is included only if it was enforced at ``upto``."""
+    return tuple(
+        _archived(index)
+        for index in catalog.definitions.values()
+        if (since := _in_effect_since(index, 0)) is not None and since <= upto
+    )
+
+
+def archived_key(key: ApiKey) -> ArchivedKey:
+    expires_at = None if key.expires_at is None else rfc3339(key.expires_at)
+    return ArchivedKey(key.name, key.role, key.digest.hex(), rfc3339(key.created_at), expires_at)
+
+
+def history_of(meta: Evaluation, span: Span, parts: Sequence[Part]) -> History | None:
+    """Return what has changed since ``span`` began. Read the current definitions no later."""
+    if (read := journal.read(meta, span.after or span.upto)) is None:
+        return None
+    databases = {part.database: part.name for part in parts}
+    return History(
+        read.since,
+        tuple(
+            life
+            for database, name in databases.items()
+            for life in _lives(meta.for_database(database), name, read)
+        ),
+        tuple(it for it in read.changes if isinstance(it, journal.CredentialsChanged)),
+        tuple(it for it in read.changes if isinstance(it, journal.LevelRaised)),
+    )
+
+
+def _lives(catalog: Evaluation, name: str, read: journal.Journal) -> Iterator[IndexLife]:
+    declared: dict[int, Timestamp] = {}
+    ends: list[tuple[IndexDefinition, Timestamp | None]] = []
+    for change in read.changes:
+        if isinstance(change, journal.IndexChanged) and change.database == catalog.database:
+            if change.is_dropped:
+                ends.append((change.definition, change.at))
+            else:
+                declared[change.definition.id] = change.at
+    ends += [(index, None) for index in catalog.definitions.values()]
+    for index, until in ends:
+        since = _in_effect_since(index, declared.get(index.id, 0))
+        if since is not None and (until is not None or since > read.since):
+            yield IndexLife(name, _archived(index), since, until)
+
+
+def _in_effect_since(index: IndexDefinition, declared: Timestamp) -> Timestamp | None:
+    """The data may violate a constraint until it is ready."""
+    if is_constraint(index):
+        return index.since if index.state is IndexState.READY else None
+    return declared if index.state <= IndexState.READY else None
+
+
+def _archived(index: IndexDefinition) -> ArchivedIndex:
+    return ArchivedIndex(
+        index.label,
+        index.property,
+        index.unique,
+        index.name,
+        index.for_relationships,
+        index.kind,
+        index.composite,
+        index.property_type,
+        index.search,
+    )

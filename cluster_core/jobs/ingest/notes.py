@@ -1,0 +1,189 @@
+"""Restore notes: where the restored definitions may differ from those of the restored moment.
+
+Each note has the command that resolves it. Two states are compared as sets of *facts*, such as
+"the user ada has the role reader".
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from cluster_core.catalog.credentials import BUILT_IN_ROLES, HOME_DATABASE, Credentials, Grant
+from cluster_core.common import levels
+from cluster_core.common.hlc import rfc3339
+from cluster_core.common.security.principals import ALL_DATABASES
+from cluster_core.common.status import RestoreNote
+from cluster_core.cypher.procedures.indexes import create_statement, quoted
+from cluster_core.cypher.store import Index
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.ingest.point_in_time import Revoked
+
+__all__ = [
+    "bounded",
+    "of_administrators",
+    "of_credentials",
+    "of_indexes",
+    "of_level",
+    "of_revocations",
+]
+
+NOTES_BYTES_MAX: Final = 256 << 10
+"""The notes are part of the job, which is written to the meta log every second."""
+
+_PRIVILEGES: Final = {
+    "access": ("ACCESS", "DATABASE"),
+    "read": ("MATCH {*}", "GRAPH"),
+    "write": ("WRITE", "GRAPH"),
+    "index": ("INDEX MANAGEMENT", "DATABASE"),
+    "constraint": ("CONSTRAINT MANAGEMENT", "DATABASE"),
+}
+
+
+class _Fact(NamedTuple):
+    subject: str
+    add: str
+    remove: str
+    """Both are shell commands."""
+
+
+def of_indexes(
+    before: Iterable[IndexDefinition], after: Iterable[IndexDefinition], database: str, span: Span
+) -> Iterator[RestoreNote]:
+    """List how the indexes at the end of ``span`` differ, as restored into ``database``."""
+
+    def fact(definition: IndexDefinition) -> _Fact:
+        index = Index.of(definition)
+        kind = "constraint" if index.is_constraint else "index"
+        add, remove = create_statement(index), f"DROP {kind.upper()} {quoted(index.name)}"
+        subject = f"the {kind} {index.name} of the database {database}"
+        return _Fact(subject, _cypher(add, database), _cypher(remove, database))
+
+    return _differences(map(fact, before), map(fact, after), span)
+
+
+def of_credentials(before: Credentials, after: Credentials, span: Span) -> Iterator[RestoreNote]:
+    """List how the credentials at the end of ``span`` differ."""
+    yield from _differences(_facts(before), _facts(after), span)
+    passwords = {user.name: user.password for user in before.accounts.users}
+    for user in after.accounts.users:
+        if passwords.get(user.name, user.password) != user.password:
+            message = f"the password of the user {user.name} was changed {_during(span)}"
+            yield RestoreNote(message, _set_password(user.name))
+
+
+def of_revocations(revoked: Revoked, newest: Credentials) -> Iterator[RestoreNote]:
+    """List the credentials that were revoked later, and the privileges that are back."""
+    for key in revoked.keys:
+        yield RestoreNote(f"the API key {key.id} {key.name} was revoked later, and has expired")
+    for user in revoked.with_later_password:
+        message = f"the user {user.name} has a password that was set later"
+        yield RestoreNote(message, _set_password(user.name))
+    for user in revoked.suspended:
+        message = f"the user {user.name} was dropped or suspended later, and is suspended"
+        yield RestoreNote(message, _cypher(f"ALTER USER {quoted(user.name)} SET STATUS ACTIVE"))
+    kept = set(_privileges(newest))
+    for fact in _privileges(revoked.credentials):
+        if fact not in kept:
+            yield RestoreNote(f"{fact.subject} was revoked later, and is back", fact.remove)
+
+
+def of_administrators(kept: Credentials) -> Iterator[RestoreNote]:
+    names = [f"API key {key.id} {key.name}" for key in kept.keys]
+    for name in (*names, *(f"user {user.name}" for user in kept.accounts.users)):
+        yield RestoreNote(f"the {name} is a later administrator, since no earlier one is left")
+
+
+def of_level(level: int, current: int) -> RestoreNote:
+    return RestoreNote(
+        f"the compatibility level becomes that of the backup, {levels.NAMES[level]}"
+        + ", so Cypher creates no database and no first user" * (level == levels.SINGLE_DATABASE),
+        _cypher(f"ALTER DBMS SET COMPATIBILITY LEVEL '{levels.NAMES[current]}'"),
+    )
+
+
+def bounded(notes: list[RestoreNote]) -> tuple[RestoreNote, ...]:
+    size = 0
+    for count, note in enumerate(notes):
+        size += len(note.message) + len(note.command or "")
+        if size > NOTES_BYTES_MAX:
+            return *notes[:count], RestoreNote(f"{len(notes) - count:,} more notes are omitted")
+    return tuple(notes)
+
+
+def _differences(
+    before: Iterable[_Fact], after: Iterable[_Fact], span: Span
+) -> Iterator[RestoreNote]:
+    """A fact follows those that it depends on, so the commands can run in this order."""
+    old, new = dict.fromkeys(before), dict.fromkeys(after)
+    for fact in reversed(new):
+        if fact not in old:
+            yield RestoreNote(f"{fact.subject} was added {_during(span)}", fact.remove)
+    for fact in old:
+        if fact not in new:
+            yield RestoreNote(f"{fact.subject} was removed {_during(span)}", fact.add)
+
+
+def _during(span: Span) -> str:
+    return f"between {rfc3339(span.after or 0)} and {rfc3339(span.upto)}; if that was too late"
+
+
+def _facts(credentials: Credentials) -> Iterator[_Fact]:
+    accounts = credentials.accounts
+    scoped = [(key, ()) for key in credentials.keys]
+    for key, databases in (*scoped, *((it.key, it.databases) for it in accounts.limited_keys)):
+        options = [f"--role={key.role}", *(f"--database={name}" for name in databases)]
+        add = shlex.join(["kotoba", "keys", "create", *options, "--", key.name])
+        yield _Fact(f"the API key {key.id} {key.name}", add, f"kotoba keys revoke {key.id}")
+    for role in accounts.roles:
+        if role.name not in BUILT_IN_ROLES:
+            name = quoted(role.name)
+            yield _fact(f"the role {role.name}", f"CREATE ROLE {name}", f"DROP ROLE {name}")
+    for user in accounts.users:
+        subject, name = f"the user {user.name}", f"USER {quoted(user.name)}"
+        yield _fact(subject, f"CREATE {name} SET PASSWORD $password", f"DROP {name}")
+        if user.is_suspended:
+            status = f"ALTER {name} SET STATUS"
+            yield _fact(f"the suspension of {subject}", f"{status} SUSPENDED", f"{status} ACTIVE")
+        if user.home is not None:
+            add = f"ALTER {name} SET HOME DATABASE {quoted(user.home)}"
+            yield _fact(f"the home of {subject}", add, f"ALTER {name} REMOVE HOME DATABASE")
+    yield from _privileges(credentials, of_suspended=True)
+
+
+def _privileges(credentials: Credentials, *, of_suspended: bool = False) -> Iterator[_Fact]:
+    for role in credentials.accounts.roles_by_name().values():
+        for what in map(_privilege, role.grants):
+            yield _granted(f"{what} of the role {role.name}", what, role.name)
+    for user in credentials.accounts.users:
+        for name in user.roles if of_suspended or not user.is_suspended else ():
+            subject = f"the role {name} of the user {user.name}"
+            yield _granted(subject, f"ROLE {quoted(name)}", user.name)
+
+
+def _privilege(grant: Grant) -> str:
+    action, scope = _PRIVILEGES[grant.privilege]
+    if grant.database == HOME_DATABASE:
+        return f"{action} ON HOME {scope}"
+    is_all = grant.database == ALL_DATABASES
+    return f"{action} ON {scope} {grant.database if is_all else quoted(grant.database)}"
+
+
+def _granted(subject: str, what: str, holder: str) -> _Fact:
+    name = quoted(holder)
+    return _fact(subject, f"GRANT {what} TO {name}", f"REVOKE {what} FROM {name}")
+
+
+def _fact(subject: str, add: str, remove: str) -> _Fact:
+    return _Fact(subject, _cypher(add), _cypher(remove))
+
+
+def _set_password(user: str) -> str:
+    return _cypher(f"ALTER USER {quoted(user)} SET PASSWORD $password")
+
+
+def _cypher(statement: str, database: str = "") -> str:
+    options = ("--database", database) if database else ()
+    return shlex.join(["kotoba", *options, "cypher", statement])

@@ -1,0 +1,120 @@
+"""Point-in-time definitions: the indexes, credentials and level that a restore brings back.
+
+A manifest has those of the time when it was written, and a history that undoes later changes. If
+the history is missing or begins too late, they stay as they are, and the restore lists how they
+differ from the previous backup (``notes.py``).
+
+A restore never revives a credential: it compares with the newest backup, and disables what that
+lacks.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster_core.catalog.credentials import Accounts, ApiKey, Credentials, User, id_of
+from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.types import Timestamp
+from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
+from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, History, Manifest
+
+__all__ = ["Revoked", "credentials_at", "history_at", "indexes_at", "level_at", "revoked"]
+
+
+def history_at(backup: Manifest, moment: Timestamp) -> History | None:
+    """Return the history of a backup, if it reaches back to ``moment``."""
+    history = backup.history
+    return history if history is not None and history.since <= moment else None
+
+
+def indexes_at(part: Manifest, moment: Timestamp) -> tuple[IndexDefinition, ...]:
+    indexes = list(part.indexes)
+    if history := history_at(part, moment):
+        lives = [life for life in history.indexes if life.database == part.database]
+        changed = {life.index for life in lives}
+        indexes = [index for index in indexes if index not in changed]
+        indexes += [life.index for life in lives if life.includes(moment)]
+    return tuple(map(_definition, indexes))
+
+
+def credentials_at(backup: Manifest, moment: Timestamp) -> Credentials:
+    credentials = Credentials(tuple(map(_api_key, backup.api_keys)), backup.accounts)
+    if history := history_at(backup, moment):
+        for change in reversed(history.credentials):
+            if change.at > moment:
+                credentials = credentials.overlaid(change.replaced, dropping=change.added)
+    return credentials
+
+
+def level_at(backup: Manifest, moment: Timestamp) -> int:
+    """Return the recorded compatibility level, which may be ``UNRECORDED``."""
+    history = history_at(backup, moment)
+    later = (it.before for it in history.levels if it.at > moment) if history else iter(())
+    return next(later, backup.recorded_level)
+
+
+class Revoked(NamedTuple):
+    """Credentials, with the later revocations applied."""
+
+    credentials: Credentials
+    keys: list[ApiKey]
+    """Those that have expired instead."""
+    suspended: list[User]
+    with_later_password: list[User]
+
+
+def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) -> Revoked:
+    """Disable what ``newest`` lacks. A key expires at ``moment``, and a user is suspended.
+
+    A user keeps a later password. It may be that of a namesake, so the user is suspended too if
+    it would gain a role.
+    """
+    result, accounts = Revoked(credentials, [], [], []), credentials.accounts
+    labels, later_users = set(newest.labels()), {it.name: it for it in newest.accounts.users}
+
+    def key(given: ApiKey) -> ApiKey:
+        if given.id in labels or (given.expires_at is not None and given.expires_at <= moment):
+            return given
+        result.keys.append(given)
+        return replace(given, expires_at=moment)
+
+    def user(given: User) -> User:
+        later = later_users.get(given.name)
+        is_revoked = later is None or later.is_suspended
+        if later is not None and later.password != given.password:
+            is_revoked |= not set(given.roles) <= set(later.roles)
+            must_change = later.must_change_password
+            given = replace(given, password=later.password, must_change_password=must_change)
+            result.with_later_password.append(given)
+        if is_revoked and not given.is_suspended:
+            result.suspended.append(given := replace(given, is_suspended=True))
+        return given
+
+    keys, users = tuple(map(key, credentials.keys)), tuple(map(user, accounts.users))
+    limited = tuple(replace(it, key=key(it.key)) for it in accounts.limited_keys)
+    return result._replace(credentials=Credentials(keys, Accounts(users, accounts.roles, limited)))
+
+
+def _definition(index: ArchivedIndex) -> IndexDefinition:
+    return IndexDefinition(
+        0,
+        index.label,
+        index.property,
+        IndexState.BUILDING,
+        0,
+        index.unique,
+        index.name,
+        index.for_relationships,
+        kind=index.kind,
+        composite=index.composite,
+        property_type=index.property_type,
+        search=index.search,
+    )
+
+
+def _api_key(key: ArchivedKey) -> ApiKey:
+    digest, expires = bytes.fromhex(key.sha256), key.expires_at
+    until = None if expires is None else parse_timestamp(expires)
+    return ApiKey(id_of(digest), key.name, key.role, digest, parse_timestamp(key.created_at), until)
