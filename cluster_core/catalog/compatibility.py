@@ -58,6 +58,10 @@ class Compatibility:
         self._members.refresh()
         return self._member_directory.members.level
 
+    def level_after_adopting(self, level: int) -> int:
+        """Return the result of :meth:`adopt`, as far as this server knows."""
+        return self._member_directory.members.record_level(min(level, levels.NEWEST)).level
+
     def has_second_database(self) -> bool:
         return any(info.id and info.state == "online" for info in self._databases.list())
 
@@ -107,7 +111,7 @@ class Compatibility:
         members = self._members.newest(evaluation)
         after = members.record_level(min(level, levels.NEWEST))
         if after.level != members.level:
-            self._members.write(draft, after)
+            self._members.write(draft, evaluation, after)
 
     def _raise_edition(self, draft: Draft, evaluation: Evaluation) -> None:
         """A new database changes the edition, which is all that separates these two levels."""

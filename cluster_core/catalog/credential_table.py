@@ -23,6 +23,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from cluster_core.catalog import journal
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.principals import Principals
@@ -263,7 +264,7 @@ class CredentialTable:
             await confirm(replica)
             raise
         draft = self._meta.draft(replica)
-        table = _write(draft, before, after)
+        table = _write(draft, evaluation, before, after)
         await self._meta.propose(replica, draft)
         return result, table
 
@@ -273,7 +274,7 @@ class CredentialTable:
         after = self._storable(others).overlaid(before.credentials)
         is_larger = len(after.labels()) > len(before.credentials.labels())
         if is_larger and _keeps_invariants(before.credentials, after):
-            _write(draft, before, after)
+            _write(draft, evaluation, before, after)
 
     def borrow(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
         """Mirror the primary's credentials on a standby, dropping those that the primary has
@@ -283,10 +284,10 @@ class CredentialTable:
         others = self._storable(others)
         labels = _labels_of(others)
         after = before.credentials.overlaid(others, dropping=lent.decode().split())
-        if labels == lent and _entries(after) == _entries(before.credentials):
+        if labels == lent and after.entries() == before.credentials.entries():
             return
         if _keeps_invariants(before.credentials, after):
-            _write(draft, before, after)
+            _write(draft, evaluation, before, after)
             draft.put(_BORROWED_KEY, labels)
 
     def revoke_database(self, draft: Draft, evaluation: Evaluation, name: str) -> None:
@@ -294,7 +295,7 @@ class CredentialTable:
         before = self._newest(evaluation)
         accounts = before.accounts.without_database(name)
         if accounts != before.accounts:
-            _write(draft, before, Credentials(before.keys, accounts))
+            _write(draft, evaluation, before, Credentials(before.keys, accounts))
 
     def mark_all_borrowed(self, draft: Draft, evaluation: Evaluation) -> None:
         """Mark all credentials as borrowed, so that the new primary controls their revocation."""
@@ -347,9 +348,13 @@ def _require_borrowed_unchanged(evaluation: Evaluation, before: Accounts, after:
         )
 
 
-def _write(draft: Draft, before: Table, after: Credentials) -> Table:
+def _write(draft: Draft, evaluation: Evaluation, before: Table, after: Credentials) -> Table:
     table = Table(before.version + 1, after.keys, after.accounts)
     draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
+    labels = set(before.credentials.labels())
+    added = tuple(label for label in after.labels() if label not in labels)
+    change = journal.CredentialsChanged(draft.timestamp, before.credentials.without(after), added)
+    journal.record(draft, evaluation, change, b"credentials/" + table.version.to_bytes(8, "big"))
     return table
 
 
@@ -359,8 +364,3 @@ def _unless_known(table: Table, version: int) -> Table | None:
 
 def _labels_of(credentials: Credentials) -> bytes:
     return " ".join(credentials.labels()).encode()
-
-
-def _entries(credentials: Credentials) -> set[object]:
-    accounts = credentials.accounts
-    return {*credentials.keys, *accounts.users, *accounts.roles, *accounts.limited_keys}

@@ -173,9 +173,26 @@ class Credentials(msgspec.Struct, array_like=True, frozen=True):
     @property
     def has_administrator(self) -> bool:
         """True if an active user has the role ``admin``, or a permanent admin key exists."""
-        return any(key.is_permanent_admin for key in self.keys) or any(
-            ADMIN in user.roles and not user.is_suspended for user in self.accounts.users
-        )
+        return not self.administrators().is_open
+
+    def administrators(self) -> Credentials:
+        """Return only those keys and users."""
+        users = (it for it in self.accounts.users if ADMIN in it.roles and not it.is_suspended)
+        keys = (key for key in self.keys if key.is_permanent_admin)
+        return Credentials(tuple(keys), Accounts(tuple(users)))
+
+    def entries(self) -> set[ApiKey | LimitedKey | User | UserRole]:
+        return {*self.keys, *self.accounts.by_label().values()}
+
+    def without(self, others: Credentials) -> Credentials:
+        """Return the keys, users and roles that ``others`` lacks, or has in another state."""
+        theirs, accounts = others.entries(), self.accounts
+
+        def rest(entries: tuple[T, ...]) -> tuple[T, ...]:
+            return tuple(entry for entry in entries if entry not in theirs)
+
+        remaining = rest(accounts.users), rest(accounts.roles), rest(accounts.limited_keys)
+        return Credentials(rest(self.keys), Accounts(*remaining))
 
     def labels(self) -> list[str]:
         """Return a distinct word for each key, user and stored role."""

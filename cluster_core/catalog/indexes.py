@@ -16,6 +16,7 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.catalog import journal
 from cluster_core.catalog.index_cache import IndexCache
 from cluster_core.catalog.index_progress import ASKED_MAX, IndexProgress
 from cluster_core.catalog.meta_group import MetaGroup
@@ -390,6 +391,7 @@ class IndexTable:
             )
         else:
             definition = _moved(before, IndexState.DROPPING, draft.timestamp)
+        journal.record_indexes(draft, evaluation, before or definition, are_dropped=change.drop)
         draft.define(definition)
         await self._meta.propose(replica, draft)
         return _Changed(definition, True)

@@ -13,6 +13,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from cluster_core.catalog import journal
 from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
@@ -185,12 +186,13 @@ class Members:
             await confirm(replica)
             return
         draft = self._meta.draft(replica)
-        self.write(draft, after)
+        self.write(draft, self._meta.leading()[1], after)
         await self._meta.propose(replica, draft)
 
-    @staticmethod
-    def write(draft: Draft, members: MemberList) -> None:
+    def write(self, draft: Draft, evaluation: Evaluation, members: MemberList) -> None:
         """Add the successor of :meth:`newest` to a command."""
+        if (level := self.newest(evaluation).level) < members.level:
+            journal.record(draft, evaluation, journal.LevelRaised(draft.timestamp, level), b"level")
         draft.put(keys.state(META_GROUP, MEMBERS), _encode(members))
 
     async def _serve_join(self, peer: NodeId, profile: Profile) -> MemberList:

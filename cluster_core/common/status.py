@@ -39,6 +39,7 @@ __all__ = [
     "RebalancingStatus",
     "ReplicaStatus",
     "ReplicationStatus",
+    "RestoreNote",
     "RestoreState",
     "RestoreStatus",
     "StorageStatus",
@@ -435,6 +436,14 @@ Obstacle = Literal["damaged", "differs", "waiting"]
 """The states from which an operator can force a restore to continue."""
 
 
+class RestoreNote(msgspec.Struct, frozen=True):
+    """A restored definition that may differ from that of the restored moment."""
+
+    message: str
+    command: str | None = None
+    """The shell command that changes it, once the restore is done."""
+
+
 class RestoreStatus(msgspec.Struct, kw_only=True):
     """The current or last restore, as returned by ``GET /v1/restore``."""
 
@@ -474,6 +483,7 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     """True if the backup has users or API keys that are not restored, and this cluster had none
     when the restore began.
     """
+    notes: list[RestoreNote] = []
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

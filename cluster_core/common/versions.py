@@ -13,6 +13,9 @@ from cluster_core.errors import InvalidRequest
 CLAIMS: Final = 11
 """Leaders hold claims (``txn/claims/``), and validate only the used parts of a node."""
 
+CATALOG_JOURNAL: Final = 11
+"""Every meta leader records changes of definitions for backups (``catalog/journal.py``)."""
+
 COMPATIBILITY_LEVELS: Final = 10
 """The member list records a compatibility level, which an older leader would drop."""
 

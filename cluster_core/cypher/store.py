@@ -42,7 +42,14 @@ from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import KotobaError
 from cluster_core.files.files import CsvChunk, CsvFormat
-from cluster_core.graph.indexes.definitions import SearchSchema, default_name
+from cluster_core.graph.indexes.definitions import (
+    IndexDefinition,
+    SearchSchema,
+    declared_kind,
+    default_name,
+    name_of,
+    properties_of,
+)
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
@@ -134,6 +141,22 @@ class Index(NamedTuple):
     """The reason why a search index has the state ``failed``."""
     usage: IndexUse | None = None
     """Set only by :meth:`Schema.with_reads`."""
+
+    @classmethod
+    def of(cls, definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
+        return cls(
+            definition.label,
+            properties_of(definition),
+            bool(definition.unique),
+            name_of(definition),
+            state,
+            definition.for_relationships,
+            percent,
+            declared_kind(definition),
+            definition.property_type,
+            id=definition.id,
+            search=definition.search,
+        )
 
     @property
     def labels(self) -> tuple[str, ...]:

@@ -269,6 +269,12 @@ class Evaluation:
         ahead = self._plain.get(key)
         return self._engine.get(DATA, key) if ahead is None else ahead[0]
 
+    def plain_range(self, begin: bytes, end: bytes) -> list[bytes]:
+        """The results of :meth:`plain` for the keys in a range, in their order."""
+        found = {key for key, _ in self.stored(begin, end)}
+        found.update(key for key in self._plain if begin <= key < end)
+        return [value for key in sorted(found) if (value := self.plain(key)) is not None]
+
     def intent(self, transaction: bytes) -> Intent | None:
         """The undecided intent of ``transaction`` in this partition."""
         return self._intents.get(transaction)

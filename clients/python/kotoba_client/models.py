@@ -57,6 +57,7 @@ __all__ = [
     "Replication",
     "Resolved",
     "Restore",
+    "RestoreNote",
     "RestoreState",
     "RunningTransaction",
     "RunningTransactionState",
@@ -710,6 +711,15 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_unprotected: bool | None = None
     """True if the backup has users or API keys that are not restored, and this cluster had none
     when the restore began."""
+    notes: list[RestoreNote] | None = None
+
+
+class RestoreNote(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A restored definition that may differ from that of the restored moment."""
+
+    message: str
+    command: str | None
+    """The shell command that changes it, once the restore is done."""
 
 
 class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):

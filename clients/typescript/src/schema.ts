@@ -4912,6 +4912,21 @@ export interface components {
              * @description True if the backup has users or API keys that are not restored, and this cluster had none when the restore began.
              */
             is_unprotected?: boolean | null;
+            /** Notes */
+            notes?: components["schemas"]["RestoreNote"][] | null;
+        };
+        /**
+         * RestoreNote
+         * @description A restored definition that may differ from that of the restored moment.
+         */
+        RestoreNote: {
+            /** Message */
+            message: string;
+            /**
+             * Command
+             * @description The shell command that changes it, once the restore is done.
+             */
+            command: string | null;
         };
         /**
          * RestoreRequest
@@ -4956,6 +4971,12 @@ export interface components {
              * @description For a database that the restore creates. Null means the backup's.
              */
             partition_count?: number | null;
+            /**
+             * Compatibility Level
+             * @description The compatibility level of a new cluster. Null means the backup's.
+             * @example 0.5
+             */
+            compatibility_level?: string | null;
         };
         /** Root */
         Root: {
@@ -5980,6 +6001,7 @@ export type RebalancingChange = components['schemas']['RebalancingChange'];
 export type Replica = components['schemas']['Replica'];
 export type Replication = components['schemas']['Replication'];
 export type Restore = components['schemas']['Restore'];
+export type RestoreNote = components['schemas']['RestoreNote'];
 export type RestoreRequest = components['schemas']['RestoreRequest'];
 export type Root = components['schemas']['Root'];
 export type Row = components['schemas']['Row'];

@@ -16,7 +16,7 @@ from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.indexes.kinds import kind_named
 from cluster_core.graph.model.temporal.types import DAY_NS, DateTime
 
-__all__ = ["SHOWN", "TABLE", "constraint_type", "create_statement", "name_of"]
+__all__ = ["SHOWN", "TABLE", "constraint_type", "create_statement", "name_of", "quoted"]
 
 _AWAIT_POLL_S: Final = 0.05
 _STATES: Final = {"ready": "ONLINE", "building": "POPULATING"}
@@ -58,7 +58,7 @@ def _failure(index: Index) -> str:
     return f"{_entity(index).lower()}s have duplicate values" if is_conflicted else index.failure
 
 
-def _quoted(name: str) -> str:
+def quoted(name: str) -> str:
     return f"`{name.replace('`', '``')}`"
 
 
@@ -71,10 +71,10 @@ def create_statement(index: Index, *, if_not_exists: bool = False) -> str:
     """Return the command that declares an index or constraint."""
     kind = kind_named(index.kind)
     variable = "r" if index.for_relationships else "n"
-    element = f"{variable}:{'|'.join(map(_quoted, index.labels))}" if index.labels else variable
+    element = f"{variable}:{'|'.join(map(quoted, index.labels))}" if index.labels else variable
     pattern = f"()-[{element}]-()" if index.for_relationships else f"({element})"
-    head = f"{_quoted(index.name)}{' IF NOT EXISTS' * if_not_exists} FOR {pattern}"
-    names = [f"{variable}.{_quoted(it)}" for it in index.properties]
+    head = f"{quoted(index.name)}{' IF NOT EXISTS' * if_not_exists} FOR {pattern}"
+    names = [f"{variable}.{quoted(it)}" for it in index.properties]
     properties = f"({', '.join(names)})"
     if index.kind == "lookup":
         properties = "EACH type(r)" if index.for_relationships else "EACH labels(n)"
@@ -83,7 +83,7 @@ def create_statement(index: Index, *, if_not_exists: bool = False) -> str:
     if kind.has_filters and names[1:]:
         properties = f"({names[0]}) WITH [{', '.join(names[1:])}]"
     if (search := index.search) is not None:
-        config = ",".join(f"{_quoted(name)}: {_literal(value)}" for name, value in search.config)
+        config = ",".join(f"{quoted(name)}: {_literal(value)}" for name, value in search.config)
         is_default = search.provider == kind.providers[0]
         provider = "" if is_default else f", indexProvider: '{search.provider}'"
         properties += f" OPTIONS {{indexConfig: {{{config}}}{provider}}}"

@@ -8,7 +8,8 @@ A backup of ``neo4j`` alone has format 1. Any other has format 2, which earlier 
 consists of *parts*. A part is a full backup or an increment of one database. A database that is new
 to a chain has two parts in one increment: its earliest state, and the changes since.
 
-Timestamps, CIDs and hashes are text in the files, and numbers or bytes in memory.
+Outside the history, timestamps, CIDs and hashes are text in the files, and numbers or bytes in
+memory.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
 from cluster_core.catalog.database_table import DEFAULT_NAME
+from cluster_core.catalog.journal import CredentialsChanged, LevelRaised
 from cluster_core.common import levels
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
@@ -38,6 +40,8 @@ __all__ = [
     "MANIFEST_BYTES_MAX",
     "ArchivedIndex",
     "ArchivedKey",
+    "History",
+    "IndexLife",
     "Manifest",
     "Span",
     "combined",
@@ -110,6 +114,27 @@ class ArchivedKey(msgspec.Struct, frozen=True):
     expires_at: str | None = None
 
 
+class IndexLife(msgspec.Struct, frozen=True):
+    """The time in which an index existed, or a constraint was enforced."""
+
+    database: str
+    index: ArchivedIndex
+    since: Timestamp
+    until: Timestamp | None
+
+    def includes(self, moment: Timestamp) -> bool:
+        return self.since <= moment and (self.until is None or moment < self.until)
+
+
+class History(msgspec.Struct, frozen=True):
+    """All changes of definitions from ``since`` until the manifest was written, in their order."""
+
+    since: Timestamp
+    indexes: tuple[IndexLife, ...] = ()
+    credentials: tuple[CredentialsChanged, ...] = ()
+    levels: tuple[LevelRaised, ...] = ()
+
+
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The metadata of a completed backup, or of one of its parts."""
 
@@ -131,6 +156,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     stored_in: Span | None = None
     """For a part: the backup whose folder has its segments."""
     recorded_level: int = levels.UNRECORDED
+    history: History | None = None
+    """Missing before cluster version 11."""
 
     @property
     def level(self) -> int:
@@ -160,10 +187,12 @@ def combined(
     api_keys: tuple[ArchivedKey, ...] = (),
     accounts: Accounts = NO_ACCOUNTS,
     level: int = levels.UNRECORDED,
+    history: History | None = None,
 ) -> Manifest:
     """Return the manifest of the backup that consists of ``parts``, in format 1 if possible."""
     parts = [
-        replace(part, api_keys=api_keys, accounts=accounts, recorded_level=level) for part in parts
+        replace(part, api_keys=api_keys, accounts=accounts, recorded_level=level, history=history)
+        for part in parts
     ]
     if [(part.database, part.span) for part in parts] == [(DEFAULT_NAME, span)]:
         return parts[0]
@@ -177,6 +206,7 @@ def combined(
         api_keys=api_keys,
         accounts=accounts,
         recorded_level=level,
+        history=history,
         parts=tuple(replace(part, stored_in=span) for part in parts),
     )
 
@@ -191,14 +221,16 @@ class _JobFile(_Format):
     upto: str
 
 
-class _FileWithLevel(_JobFile, kw_only=True):
-    """Earlier releases ignore the compatibility level, so it has its own hash."""
+class _ExtendedFile(_JobFile, kw_only=True):
+    """Earlier releases ignore the compatibility level and the history, so each has its own hash."""
 
     level: Annotated[int, Meta(ge=levels.SINGLE_DATABASE, le=levels.CEILING)] | UnsetType = UNSET
     level_sha256: str | UnsetType = UNSET
+    history: History | UnsetType = UNSET
+    history_sha256: str | UnsetType = UNSET
 
 
-class _ManifestFile(_FileWithLevel):
+class _ManifestFile(_ExtendedFile):
     partition_count: Annotated[int, Meta(ge=1, le=1024)]
     rows: _Count
     bytes: _Count
@@ -225,7 +257,7 @@ class _Part(msgspec.Struct):
     pages: list[str]
 
 
-class _FileWithParts(_FileWithLevel):
+class _FileWithParts(_ExtendedFile):
     api_keys: tuple[ArchivedKey, ...]
     accounts: Accounts
     parts: Annotated[list[_Part], Meta(min_length=1)]
@@ -257,7 +289,9 @@ def encode_manifest(manifest: Manifest) -> bytes:
     if manifest.accounts != NO_ACCOUNTS:
         backup.accounts = manifest.accounts
         backup.accounts_sha256 = _seal_of_field(manifest.accounts)
-    return _written(_with_level(replace(backup, sha256=_seal(backup)), manifest.recorded_level))
+    return _written(
+        _extended(replace(backup, sha256=_seal(backup)), manifest.recorded_level, manifest.history)
+    )
 
 
 def _encode_with_parts(manifest: Manifest) -> bytes:
@@ -279,16 +313,25 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
         FORMAT_WITH_PARTS, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
     )
     backup.sha256 = _seal_with_parts(backup)
-    return _written(_with_level(backup, manifest.recorded_level))
+    return _written(_extended(backup, manifest.recorded_level, manifest.history))
 
 
-def _with_level(backup: _FileWithLevel, level: int) -> _FileWithLevel:
-    return replace(backup, level=level or UNSET, level_sha256=_seal_of_field(level or UNSET))
+def _extended(
+    backup: _ExtendedFile, level: int = levels.UNRECORDED, history: History | None = None
+) -> _ExtendedFile:
+    return replace(
+        backup,
+        level=level or UNSET,
+        level_sha256=_seal_of_field(level or UNSET),
+        history=history or UNSET,
+        history_sha256=_seal_of_field(history or UNSET),
+    )
 
 
-def _level_in(backup: _FileWithLevel) -> int:
-    _require(backup.level_sha256 == _seal_of_field(backup.level), "its hash does not match")
-    return levels.UNRECORDED if backup.level is UNSET else backup.level
+def _extensions_of(backup: _ExtendedFile) -> tuple[int, History | None]:
+    level, history = backup.level or levels.UNRECORDED, backup.history or None
+    _require(_extended(backup, level, history) == backup, "its hash does not match")
+    return level, history
 
 
 def decode_manifest(content: bytes) -> Manifest:
@@ -315,7 +358,7 @@ def _decode_plain(backup: _ManifestFile) -> Manifest:
     _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
     accounts = NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts
     part = _contents(backup.cluster, backup)
-    return combined(part.span, [part], backup.api_keys, accounts, _level_in(backup))
+    return combined(part.span, [part], backup.api_keys, accounts, *_extensions_of(backup))
 
 
 def _decode_with_parts(backup: _FileWithParts) -> Manifest:
@@ -325,7 +368,7 @@ def _decode_with_parts(backup: _FileWithParts) -> Manifest:
         replace(_contents(backup.cluster, part), database=part.database) for part in backup.parts
     ]
     _require(all(_is_within(part.span, span) for part in parts), "it contradicts itself")
-    return combined(span, parts, backup.api_keys, backup.accounts, _level_in(backup))
+    return combined(span, parts, backup.api_keys, backup.accounts, *_extensions_of(backup))
 
 
 def _contents(cluster: str, part: _ManifestFile | _Part) -> Manifest:
@@ -374,15 +417,15 @@ def _seal(backup: _ManifestFile) -> str:
         for one in backup.indexes
     )
     sealed = replace(backup, indexes=indexes, sha256="", accounts=UNSET, accounts_sha256=UNSET)
-    return digest_of(msgspec.json.encode(_with_level(sealed, levels.UNRECORDED))).hex()
+    return digest_of(msgspec.json.encode(_extended(sealed))).hex()
 
 
 def _seal_with_parts(backup: _FileWithParts) -> str:
-    sealed = _with_level(replace(backup, sha256=""), levels.UNRECORDED)
+    sealed = _extended(replace(backup, sha256=""))
     return digest_of(msgspec.json.encode(sealed)).hex()
 
 
-def _seal_of_field(value: Accounts | int | UnsetType) -> str | UnsetType:
+def _seal_of_field(value: Accounts | History | int | UnsetType) -> str | UnsetType:
     return UNSET if value is UNSET else digest_of(msgspec.json.encode(value)).hex()
 
 

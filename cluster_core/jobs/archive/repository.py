@@ -123,6 +123,17 @@ class BackupRepository:
                 return (await self._read(near)).chain(as_of, database)
         return (await self._read(folders)).chain(as_of, database)
 
+    async def newest(self, known: Manifest) -> Manifest:
+        """Return the newest readable backup of the cluster that has made ``known``."""
+        for folder in sorted(await self._folders(known.span.cluster), key=time_of, reverse=True):
+            if time_of(folder) <= known.span.upto:
+                break
+            with suppress(BackupDamaged):
+                found = await self.manifest(folder)
+                if found is not None and found.span.cluster == known.span.cluster:
+                    return found
+        return known
+
     async def _folders(self, cluster: str | None) -> list[str]:
         return [
             f"{name}/{folder}"

@@ -20,6 +20,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
+from cluster_core.catalog import journal
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
@@ -28,6 +29,7 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock, format_timestamp, rfc3339, wall_of
 from cluster_core.common.status import PinStatus
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
+from cluster_core.common.versions import CATALOG_JOURNAL
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -231,6 +233,9 @@ class Pins:
             table = PinTable(before.version + 1, table.pins)
         if table != before:
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
+        if self._router.cluster_version() >= CATALOG_JOURNAL:
+            needed = (it.timestamp for key, it in table.pins.items() if key.startswith(OF_BACKUPS))
+            journal.keep(draft, evaluation, min(needed, default=None))
         return table
 
     async def _serve_put(self, peer: NodeId, wish: _PinRequest) -> PinTable:

@@ -19,11 +19,11 @@ from functools import partial
 from itertools import islice
 from typing import Final, TypeVar
 
-from cluster_core.catalog.credentials import ApiKey, Credentials
+from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.databases import Databases
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms, within
-from cluster_core.common.hlc import HybridClock, rfc3339
+from cluster_core.common.hlc import HybridClock
 from cluster_core.common.supervision import is_crash, report_failure
 from cluster_core.common.types import Timestamp, name_of
 from cluster_core.errors import (
@@ -34,11 +34,11 @@ from cluster_core.errors import (
     OutcomeUnknown,
     RetryError,
 )
-from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, is_constraint
-from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span, combined
+from cluster_core.jobs.archive.manifests import Manifest, Span, combined
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, BackupCopier, RetryBudget
+from cluster_core.jobs.backup.definitions import archived_indexes, archived_key, history_of
 from cluster_core.jobs.backup.job_table import JobTable, PartitionProgress
 from cluster_core.jobs.backup.jobs import Backup, BackupJob
 from cluster_core.jobs.backup.pins import Pins, collected
@@ -266,9 +266,10 @@ class BackupRunner:
             ]
             if not finished:
                 raise self._nothing_left([part.name for part in parts])
-            api_keys = tuple(map(_archived, credentials.keys))
+            api_keys = tuple(map(archived_key, credentials.keys))
             level = self._context.compatibility_level()
-            manifest = combined(span, finished, api_keys, credentials.accounts, level)
+            history = history_of(self._led, span, parts)
+            manifest = combined(span, finished, api_keys, credentials.accounts, level, history)
             await repository.finish(manifest)
         return manifest
 
@@ -309,7 +310,7 @@ def _manifest_of(part: Part, copied: list[PartitionProgress], catalog: Evaluatio
         sums=tuple(int.from_bytes(partition.sum, "big") for partition in copied),
         rows=sum(partition.rows for partition in copied),
         size=sum(partition.size for partition in copied),
-        indexes=_indexes(catalog, part.upto),
+        indexes=archived_indexes(catalog, part.upto),
     )
 
 
@@ -318,33 +319,3 @@ async def _has(repository: BackupRepository, span: Span) -> bool:
         return await repository.manifest(span.folder) is not None
     except BackupDamaged:
         return False
-
-
-def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
-    """List the current indexes. A constraint is included only if it was enforced at ``upto``."""
-
-    def counts(index: IndexDefinition) -> bool:
-        if is_constraint(index):
-            return index.state is IndexState.READY and index.since <= upto
-        return index.state <= IndexState.READY
-
-    found = filter(counts, meta.definitions.values())
-    return tuple(
-        ArchivedIndex(
-            one.label,
-            one.property,
-            one.unique,
-            one.name,
-            one.for_relationships,
-            one.kind,
-            one.composite,
-            one.property_type,
-            one.search,
-        )
-        for one in found
-    )
-
-
-def _archived(key: ApiKey) -> ArchivedKey:
-    expires_at = None if key.expires_at is None else rfc3339(key.expires_at)
-    return ArchivedKey(key.name, key.role, key.digest.hex(), rfc3339(key.created_at), expires_at)

@@ -24,7 +24,7 @@ from cluster_core.catalog.credentials import NO_ACCOUNTS, PUBLIC, Accounts, ApiK
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.common import levels
 from cluster_core.common.hlc import format_timestamp, rfc3339
-from cluster_core.common.status import RestoreState, RestoreStatus
+from cluster_core.common.status import RestoreNote, RestoreState, RestoreStatus
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.archive.rows import added
@@ -182,6 +182,7 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """The compatibility level that the cluster adopts when it opens."""
     is_unprotected: bool = False
     """True if the backup's cluster required credentials, and the job leaves this one without."""
+    notes: tuple[RestoreNote, ...] = ()
 
     @property
     def is_over(self) -> bool:
@@ -224,6 +225,7 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
             other_databases=list(self.others.names),
             other_databases_done=self.others.done,
             is_unprotected=self.is_unprotected,
+            notes=list(self.notes),
         )
 
 

@@ -10,13 +10,14 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
-from cluster_core.catalog.credentials import NO_ACCOUNTS, ApiKey, id_of
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.indexes import path_of, require_room_for
 from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
-from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
+from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, rfc3339
+from cluster_core.common.status import RestoreNote
 from cluster_core.common.types import Timestamp
 from cluster_core.common.versions import DATABASES, require_version
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, Unavailable
@@ -27,12 +28,21 @@ from cluster_core.graph.indexes.definitions import (
     target_of,
 )
 from cluster_core.jobs.archive.chains import Chain
-from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest
+from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets, canonical
+from cluster_core.jobs.ingest import notes
 from cluster_core.jobs.ingest.job import IngestJob, OtherDatabases, encode_job
+from cluster_core.jobs.ingest.point_in_time import (
+    credentials_at,
+    history_at,
+    indexes_at,
+    level_at,
+    revoked,
+)
 from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.storage.keys import TIMESTAMP_MAX
 
 __all__ = ["RestorePlanner", "RestoreRequest", "begun", "is_repeated"]
 
@@ -53,6 +63,8 @@ class RestoreRequest(NamedTuple):
     cluster: str | None
     as_of: Timestamp | None
     forget_keys: bool
+    level: int = levels.UNRECORDED
+    """The compatibility level to adopt instead of the backup's."""
 
 
 class RestorePlanner:
@@ -86,15 +98,20 @@ class RestorePlanner:
         last = chain.backups[-1]
         parts = {name: chain.of(name).backups[-1] for name in chain.databases()}
         own = parts.pop(DEFAULT_NAME, None)
-        if with_keys and last.accounts != NO_ACCOUNTS:
+        credentials, remarks = Credentials(), list[RestoreNote]()
+        if with_keys:
+            credentials, remarks = await self._credentials_of(request, chain)
+        if credentials.accounts != NO_ACCOUNTS:
             self._credentials.require_accounts()
+        for name in chain.databases():
+            remarks += _schema_notes(chain.of(name), name)
         knows_clients = with_keys if _has_credentials(last) else self._is_open()
         job = self._job(request, chain, own, partition_count, knows_clients=knows_clients)
         job = replace(
             job,
-            api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
-            accounts=last.accounts if with_keys else NO_ACCOUNTS,
-            level=self._level_of(chain),
+            api_keys=credentials.keys,
+            accounts=credentials.accounts,
+            level=self._level_of(request, chain),
             is_unprotected=not with_keys and self._exposes(last),
         )
         if parts:
@@ -103,7 +120,24 @@ class RestorePlanner:
             job = replace(job, others=others, base=chain.backups[0].span.upto)
         for part in parts.values():
             self.of_part(job, part)  # refuse now what would block the restore later
-        return self._bounded(job)
+        return self._with_notes(self._bounded(job), request, remarks)
+
+    async def _credentials_of(
+        self, request: RestoreRequest, chain: Chain
+    ) -> tuple[Credentials, list[RestoreNote]]:
+        """Later administrators are added if the cluster would otherwise stay open."""
+        last = chain.backups[-1]
+        latest = await BackupRepository(self._targets.open(request.target)).newest(last)
+        newest = credentials_at(latest, TIMESTAMP_MAX)
+        result = revoked(credentials_at(last, chain.as_of), newest, chain.as_of)
+        credentials, remarks = result.credentials, list(notes.of_revocations(result, newest))
+        if enclosing := _enclosing(chain):
+            before, after = (credentials_at(backup, backup.span.upto) for backup in enclosing)
+            remarks += notes.of_credentials(before, after, last.span)
+        if self._is_open() and not credentials.has_administrator:
+            credentials = credentials.overlaid(administrators := newest.administrators())
+            remarks[:0] = notes.of_administrators(administrators)
+        return credentials, remarks
 
     def of_part(self, whole: IngestJob, part: Manifest) -> IngestJob:
         """Return the job for one of ``whole.others``, whose chain ends with ``part``."""
@@ -111,7 +145,7 @@ class RestorePlanner:
             as_of=whole.as_of,
             target=whole.target,
             cluster=whole.cluster,
-            indexes=tuple(map(_definition, part.indexes)),
+            indexes=indexes_at(part, whole.as_of),
             keeps_keys=whole.others.keeps_keys,
             passes_over=whole.passes_over,
             base=whole.base,
@@ -139,11 +173,11 @@ class RestorePlanner:
         job = self._job(request, chain, last, count, knows_clients=knows_clients)
         job = replace(job, archived=archived, is_unprotected=self._exposes(last))
         if name == DEFAULT_NAME:
-            job = replace(job, level=self._level_of(chain))
+            job = replace(job, level=self._level_of(request, chain))
         if name != archived:  # retries go to the original
             job = replace(job, is_copy=True, wait_until=0)
         require_room_for(len(job.indexes), self._config.limits, self._cluster_version())
-        return self._bounded(job), count
+        return self._with_notes(self._bounded(job), request, _schema_notes(chain, name)), count
 
     async def _chain(self, request: RestoreRequest, database: str | None) -> Chain:
         repository = BackupRepository(self._targets.open(request.target))
@@ -182,16 +216,25 @@ class RestorePlanner:
             as_of=chain.as_of,
             target=canonical(request.target),
             cluster=chain.backups[-1].span.cluster,
-            indexes=() if last is None else tuple(map(_definition, last.indexes)),
+            indexes=() if last is None else indexes_at(last, chain.as_of),
             keeps_keys=is_alike and not request.forget_keys,
             wait_until=0 if are_found or request.forget_keys else self._expiry(chain),
         )
 
-    def _level_of(self, chain: Chain) -> int:
+    def _level_of(self, request: RestoreRequest, chain: Chain) -> int:
         """A cluster with other databases has programs of its own, and so keeps its level."""
-        if self._compatibility.has_second_database():
-            return levels.UNRECORDED
-        return chain.backups[-1].recorded_level or max(backup.level for backup in chain.backups)
+        if request.level or self._compatibility.has_second_database():
+            return request.level
+        recorded = level_at(chain.backups[-1], chain.as_of)
+        return recorded or max(backup.level for backup in chain.backups)
+
+    def _with_notes(
+        self, job: IngestJob, request: RestoreRequest, remarks: list[RestoreNote]
+    ) -> IngestJob:
+        current = self._compatibility.level()
+        if not request.level and self._compatibility.level_after_adopting(job.level) < current:
+            remarks = [notes.of_level(job.level, min(current, levels.NEWEST)), *remarks]
+        return replace(job, notes=notes.bounded(remarks))
 
     def _expiry(self, chain: Chain) -> Timestamp:
         return chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
@@ -259,24 +302,17 @@ def _has_credentials(backup: Manifest) -> bool:
     return bool(backup.api_keys or backup.accounts.users)
 
 
-def _definition(index: ArchivedIndex) -> IndexDefinition:
-    return IndexDefinition(
-        0,
-        index.label,
-        index.property,
-        IndexState.BUILDING,
-        0,
-        index.unique,
-        index.name,
-        index.for_relationships,
-        kind=index.kind,
-        composite=index.composite,
-        property_type=index.property_type,
-        search=index.search,
-    )
+def _schema_notes(chain: Chain, name: str) -> list[RestoreNote]:
+    """``chain`` has the parts of one database, which is restored as ``name``."""
+    if (enclosing := _enclosing(chain)) is None:
+        return []
+    before, after = (indexes_at(part, part.span.upto) for part in enclosing)
+    return list(notes.of_indexes(before, after, name, enclosing[1].span))
 
 
-def _api_key(key: ArchivedKey) -> ApiKey:
-    digest, expires = bytes.fromhex(key.sha256), key.expires_at
-    until = None if expires is None else parse_timestamp(expires)
-    return ApiKey(id_of(digest), key.name, key.role, digest, parse_timestamp(key.created_at), until)
+def _enclosing(chain: Chain) -> tuple[Manifest, Manifest] | None:
+    """Return the backups around the restored moment, if its definitions are not known."""
+    last = chain.backups[-1]
+    if chain.as_of == last.span.upto or history_at(last, chain.as_of) is not None:
+        return None
+    return chain.backups[-2], last

@@ -21,7 +21,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
 from cluster_core.common.status import Obstacle, RestoreStatus
-from cluster_core.common.types import Digest, NodeId, Timestamp
+from cluster_core.common.types import Digest, NodeId
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
@@ -116,12 +116,9 @@ class Restores:
 
     async def restore(
         self,
-        target: str,
+        request: RestoreRequest,
         *,
-        cluster: str | None,
-        as_of: Timestamp | None,
         with_keys: bool,
-        forget_keys: bool,
         archived: str | None,
         deadline: Callable[[], float],
     ) -> RestoreStatus:
@@ -129,7 +126,6 @@ class Restores:
 
         ``deadline`` is called after the target, which may be slow, responds.
         """
-        request = RestoreRequest(target, cluster, as_of, forget_keys)
         planner, count = self._new.planner, self._partition_count
         if archived is None:
             job = await planner.of_cluster(request, count, with_keys=with_keys)

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog import journal
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.indexes import declare_in, drop_in, require_kinds
@@ -232,6 +233,9 @@ def _with_indexes(
     wanted: list[IndexDefinition], standby_state: StandbyState, evaluation: Evaluation, draft: Draft
 ) -> StandbyState:
     meanings = set(map(_meaning, wanted))
-    drop_in(draft, *(one for one in _alive(evaluation) if _meaning(one) not in meanings))
-    declare_in(draft, evaluation, *wanted)
+    obsolete = [one for one in _alive(evaluation) if _meaning(one) not in meanings]
+    journal.record_indexes(draft, evaluation, *obsolete, are_dropped=True)
+    drop_in(draft, *obsolete)
+    declared = declare_in(draft, evaluation, *wanted)
+    journal.record_indexes(draft, evaluation, *declared, are_dropped=False)
     return standby_state

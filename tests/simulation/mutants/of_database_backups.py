@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import pytest
 
+from cluster_core.catalog import journal
 from cluster_core.common.partitions import Partitions
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.backup import runner
@@ -18,6 +19,7 @@ from cluster_core.jobs.ingest.planning import RestorePlanner
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules import database_backups as schedules
 from tests.simulation.schedules.databases import ONE_PARTITION
+from tests.simulation.schedules.definitions import change_definitions_between_backups
 
 __all__ = ["MUTANTS"]
 
@@ -74,6 +76,25 @@ def keeps_the_database_of_an_abandoned_restore(patch: pytest.MonkeyPatch) -> Non
     patch.setattr(NewDatabases, "discard", NewDatabases.publish)
 
 
+def forgets_dropped_indexes(patch: pytest.MonkeyPatch) -> None:
+    """The journal has no entry for a dropped index."""
+    record = journal.record_indexes
+
+    def declared_only(*arguments: Any, are_dropped: bool) -> None:
+        if not are_dropped:
+            record(*arguments, are_dropped=False)
+
+    patch.setattr(journal, "record_indexes", declared_only)
+
+
+def trims_the_journal_before_it_is_saved(patch: pytest.MonkeyPatch) -> None:
+    """The journal is trimmed up to the present, not up to the backups' pin."""
+    keep = journal.keep
+    patch.setattr(
+        journal, "keep", lambda draft, meta, needed: keep(draft, meta, needed and draft.timestamp)
+    )
+
+
 def _mutant(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
     return Mutant(
         broken=broken,
@@ -121,5 +142,19 @@ MUTANTS = [
         schedules.give_up_under_crashes,
         checker="schedule",
         message="the restore stays emptying",
+    ),
+    _mutant(
+        forgets_dropped_indexes,
+        "a backup has the indexes of every moment that it covers",
+        change_definitions_between_backups,
+        checker="schedule",
+        message="the definitions of another",
+    ),
+    _mutant(
+        trims_the_journal_before_it_is_saved,
+        "a change of a definition is kept until a backup has it",
+        change_definitions_between_backups,
+        checker="schedule",
+        message="the definitions of another",
     ),
 ]

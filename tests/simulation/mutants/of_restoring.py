@@ -122,8 +122,8 @@ def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
     """A restore always adopts the backup's API keys."""
     restore = Restores.restore
 
-    async def with_keys(self: Restores, target: str, **how: Any) -> object:
-        return await restore(self, target, **(how | {"with_keys": True}))
+    async def with_keys(self: Restores, request: Any, **how: Any) -> object:
+        return await restore(self, request, **(how | {"with_keys": True}))
 
     patch.setattr(Restores, "restore", with_keys)
 

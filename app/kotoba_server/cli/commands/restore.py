@@ -51,7 +51,7 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
             console().print(f"  with the databases {', '.join(others)}", markup=False)
         for key in status["api_keys"]:
             what = key if key.startswith("user ") else f"API key {key}"
-            console().print(f"  with the {what}, also if it was revoked since", markup=False)
+            console().print(f"  with the {what}", markup=False)
     _end(_watched(url, status), as_json=as_json)
 
 
@@ -105,6 +105,11 @@ def _print(status: Status, *, as_json: bool) -> None:
     console().print(_status_line(status), markup=False)
     if status["problem"]:
         console().print(status["problem"], style="yellow", markup=False)
+    for note in (status.get("notes") or ()) if status["state"] == "done" else ():
+        console().print(f"note: {note['message']}", style="yellow", markup=False, soft_wrap=True)
+        if command := note["command"]:
+            addressed = cluster_program() + command.removeprefix("kotoba")
+            console().print(f"  {addressed}", markup=False, soft_wrap=True)
 
 
 def _status_line(status: Status) -> str:

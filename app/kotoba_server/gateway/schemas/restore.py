@@ -77,6 +77,13 @@ class RestoreRequest(RequestModel):
         Annotated[int, Field(ge=1, le=PARTITIONS_MAX)] | None,
         Field(description="For a database that the restore creates. Null means the backup's."),
     ] = None
+    compatibility_level: Annotated[
+        Annotated[str, Field(max_length=8)] | None,
+        Field(
+            examples=["0.5"],
+            description="The compatibility level of a new cluster. Null means the backup's.",
+        ),
+    ] = None
 
 
 class Insistence(RequestModel):
@@ -105,6 +112,11 @@ class LoadedPage(ResponseModel):
     rows: int
 
 
+@derived_from(status.RestoreNote)
+class RestoreNote(ResponseModel):
+    """A restored definition that may differ from that of the restored moment."""
+
+
 @derived_from(status.RestoreStatus)
 class Restore(ResponseModel):
     """The current or most recent restore or bulk load."""
@@ -116,6 +128,7 @@ class Restore(ResponseModel):
     other_databases: list[str] | None = None
     other_databases_done: int | None = None
     is_unprotected: bool | None = None
+    notes: list[RestoreNote] | None = None
 
 
 EXAMPLES: Final[dict[str, Any]] = {

@@ -125,6 +125,7 @@ class AsyncAdministration(AsyncBase):
         forget_keys: bool = False,
         source_database: str | None = None,
         partition_count: int | None = None,
+        compatibility_level: str | None = None,
     ) -> Restore:
         """Restore a backup into an empty cluster.
 
@@ -135,7 +136,11 @@ class AsyncAdministration(AsyncBase):
         :meth:`restoring` reports ``done``.
         """
         keys = {"with_keys": with_keys, "forget_keys": forget_keys}
-        newer = {"source_database": source_database, "partition_count": partition_count}
+        newer = {
+            "source_database": source_database,
+            "partition_count": partition_count,
+            "compatibility_level": compatibility_level,
+        }
         given = {name: value for name, value in newer.items() if value is not None}
         body = {"target": target, "as_of": as_of, "cluster": cluster, **keys, **given}
         return await self._answer(untimed("POST", "/v1/restore", body), Restore)

@@ -19,10 +19,8 @@ from cluster_core.errors import CutOff, NotFound, OutcomeUnknown, Terminated
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,
-    declared_kind,
     is_constraint,
     name_of,
-    properties_of,
 )
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.values import invalid
@@ -55,16 +53,16 @@ class Schema:
         for one, status in await self._table.declared(deadline):
             if one.state < IndexState.DROPPING and one.search is not None:
                 state, percent, failure = self._searches.population(one)
-                indexes.append(_as_index(one, state, percent)._replace(failure=failure))
+                indexes.append(Index.of(one, state, percent)._replace(failure=failure))
             elif one.state < IndexState.DROPPING:
-                indexes.append(_as_index(one, status.state, status.population_percent))
+                indexes.append(Index.of(one, status.state, status.population_percent))
             await time_slice.spend(1)
         return indexes
 
     async def named(self, name: str, deadline: float) -> list[Index]:
         """Like :meth:`declared` for one name, without asking the partitions for their progress."""
         named = (one for one in await self._table.newest(deadline) if name_of(one) == name)
-        return [_as_index(one) for one in named if one.state < IndexState.DROPPING]
+        return [Index.of(one) for one in named if one.state < IndexState.DROPPING]
 
     async def create(self, index: Index, deadline: float, activity: Activity) -> Index | None:
         """Implements ``Store.create_index``. ``activity`` gets the progress of a wait."""
@@ -99,7 +97,7 @@ class Schema:
         # The data may have been corrected since, and the constraint built.
         if violation and (not is_new or await self._undo(declared, deadline)):
             raise _creation_failed(violation)
-        return None if is_new else _as_index(declared)
+        return None if is_new else Index.of(declared)
 
     async def _await_build(
         self, declared: IndexDefinition, deadline: float, activity: Activity
@@ -120,7 +118,7 @@ class Schema:
                 first, second = sorted(map(cid_text, status.twins[0]))
                 noun = "relationships" if current.for_relationships else "nodes"
                 return f"{noun} {first} and {second} have the same {' and '.join(current.unique)}"
-            building = _as_index(current, status.state, status.population_percent)
+            building = Index.of(current, status.state, status.population_percent)
             activity.details = build_progress([building])
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
@@ -186,21 +184,5 @@ def _stored_kind(index: Index) -> str:
     return "range" if index.kind == "unique" else index.kind
 
 
-def _as_index(definition: IndexDefinition, state: str = "ready", percent: float = 100.0) -> Index:
-    return Index(
-        definition.label,
-        properties_of(definition),
-        bool(definition.unique),
-        name_of(definition),
-        state,
-        definition.for_relationships,
-        percent,
-        declared_kind(definition),
-        definition.property_type,
-        id=definition.id,
-        search=definition.search,
-    )
-
-
-_as_ready_index: Final = lru_cache(1_024)(_as_index)
+_as_ready_index: Final = lru_cache(1_024)(Index.of)
 """Every statement with a choice of plans compares its indexes with those of its plan."""
