@@ -1,12 +1,29 @@
-"""The resident memory of this process, for the memory budget."""
+"""The resident memory of this process, for the memory budget, and the tuning of its allocator."""
 
 from __future__ import annotations
 
 import ctypes
 import mmap
+import os
+import platform
 from pathlib import Path
+from typing import Final
 
-__all__ = ["ProcessMemory"]
+__all__ = ["ProcessMemory", "limit_arenas"]
+
+_M_ARENA_MAX: Final = -8
+_ARENAS: Final = 2
+
+
+def limit_arenas() -> None:
+    """Limit the arenas of glibc's malloc, unless the operator has. Call it before threads start.
+
+    By default there are eight for each core, and each keeps what its threads have freed. Every
+    update of a full-text index starts threads, which would leave a buffer in one after the other.
+    """
+    is_set = "MALLOC_ARENA_MAX" in os.environ or "arena_max" in os.environ.get("GLIBC_TUNABLES", "")
+    if platform.libc_ver()[0] == "glibc" and not is_set:
+        ctypes.CDLL(None).mallopt(_M_ARENA_MAX, _ARENAS)
 
 
 class ProcessMemory:

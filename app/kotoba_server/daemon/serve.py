@@ -25,7 +25,7 @@ from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.drain import DRAIN_REQUEST, DRAINED, drain
 from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
 from kotoba_server.daemon.multi_process import check_folders, nodes_of
-from kotoba_server.daemon.process_memory import ProcessMemory
+from kotoba_server.daemon.process_memory import ProcessMemory, limit_arenas
 from kotoba_server.daemon.systemd import tell_manager
 from kotoba_server.logs import configure_logs
 from kotoba_server.private_files import close_to_others, write_privately
@@ -83,6 +83,7 @@ def _run_node(settings: NodeSettings) -> None:
     tls = _tls(settings)
     _check_data_path(settings.data_path)
     raise_limit()
+    limit_arenas()
     # A restore imports numpy, which would start a thread per core for linear algebra.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     configure_logs(settings.log_level, settings.log_format)

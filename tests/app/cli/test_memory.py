@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import platform
+import subprocess
 import sys
 from contextlib import closing
 
@@ -12,6 +14,7 @@ from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.daemon.multi_process import nodes_of
 from kotoba_server.daemon.process_memory import ProcessMemory
 from kotoba_server.settings import NodeSettings, SettingError, load_settings, memory
+from tests.prerequisites import missing
 
 PHYSICAL = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 GIB = 1 << 30
@@ -56,6 +59,27 @@ def test_resident_memory_leaves_out_mapped_files(tmp_path) -> None:
     assert process.resident_bytes() == 0
     (tmp_path / "statm").write_text("9000 700 200 1 0 800 0\n")
     assert process.resident_bytes() == 500 * os.sysconf("SC_PAGE_SIZE")
+
+
+COUNT_ARENAS = """
+import ctypes, threading
+from kotoba_server.daemon.process_memory import limit_arenas
+limit_arenas()
+barrier = threading.Barrier(6)
+for _ in range(5):
+    threading.Thread(target=lambda: (bytes(9_000), barrier.wait())).start()
+barrier.wait()
+ctypes.CDLL(None).malloc_stats()
+"""
+
+
+@pytest.mark.parametrize(("given", "arenas"), [({}, 2), ({"MALLOC_ARENA_MAX": "4"}, 4)])
+def test_threads_share_two_arenas_unless_the_operator_chooses(given, arenas) -> None:
+    if platform.libc_ver()[0] != "glibc":
+        missing("linux")
+    command = [sys.executable, "-c", COUNT_ARENAS]
+    result = subprocess.run(command, env=given, capture_output=True, text=True, check=True)
+    assert result.stderr.count("Arena ") == arenas
 
 
 def limits_of(settings: NodeSettings) -> tuple[int, int]:
