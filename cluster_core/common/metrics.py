@@ -157,3 +157,5 @@ class ServerMetrics(NamedTuple):
     memory: MemoryMetrics = MemoryMetrics()
     databases: DatabaseMetrics | None = None
     locks: LockMetrics = LockMetrics()
+    store_bytes: tuple[tuple[str, int], ...] = ()
+    """The memory of the store's caches and buffers, by name."""

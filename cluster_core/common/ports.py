@@ -187,6 +187,10 @@ class Engine(Protocol):
         """
         ...
 
+    def memory_bytes(self) -> dict[str, int]:
+        """Bytes that the store's caches and buffers hold now, by name."""
+        ...
+
     def disk_bytes(self) -> int:
         """Bytes that the store takes on its disk."""
         ...

@@ -105,6 +105,7 @@ class StatusApi(FacadeBase):
             columns=node.column_metrics,
             search=node.search_metrics,
             locks=node.lock_metrics,
+            store_bytes=tuple(node.engine.memory_bytes().items()),
             memory=self.memory.metrics(),
             databases=DatabaseMetrics(
                 len(node.database_catalog.list()),

@@ -259,6 +259,9 @@ class MemoryEngine:
     def tidy(self) -> None:
         """Do nothing: deleted keys take no space in this engine."""
 
+    def memory_bytes(self) -> dict[str, int]:
+        return {}
+
     def disk_bytes(self) -> int:
         return self._families.size
 

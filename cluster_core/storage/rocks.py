@@ -382,6 +382,15 @@ class RocksEngine:
 
     # -- Files, flushes and compaction -------------------------------------------------------------
 
+    def memory_bytes(self) -> dict[str, int]:
+        def sizes(name: str) -> list[int]:
+            return [family.property_int_value(f"rocksdb.{name}") or 0 for family in self._families]
+
+        return {
+            "block_cache": max(sizes("block-cache-usage"), default=0),  # the families share it
+            "memtables": sum(sizes("size-all-mem-tables")),
+        }
+
     def disk_bytes(self) -> int:
         return self._measure()[0]
 

@@ -328,6 +328,12 @@ def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
     yield _gauge(
         "kotoba_cache_bytes", "Size of the record cache; see cache_bytes_max.", measures.cache_bytes
     )
+    yield _gauges(
+        "kotoba_storage_memory_bytes",
+        "Memory in the store's block cache and memtables.",
+        "part",
+        dict(measures.store_bytes),
+    )
     yield from _lock_metrics(measures.locks)
     yield from _memory_metrics(measures.memory)
     yield from _column_cache_metrics(measures.columns)

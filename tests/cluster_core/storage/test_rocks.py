@@ -348,6 +348,7 @@ def test_sizes_are_those_of_the_folder_and_its_disk(engine: RocksEngine) -> None
     put(engine, b"a", os.urandom(500_000))
     assert 500_000 <= engine.disk_bytes() < 50_000_000
     assert engine.disk_free_bytes() > 0
+    assert engine.memory_bytes()["memtables"] >= 500_000 > engine.memory_bytes()["block_cache"]
     engine.close()
 
 
