@@ -1,20 +1,25 @@
 """``python -m benchmarks.steady.soak``: latency, memory and disk use over a long run. Linux only.
 
 The live data keeps its size: each ticket that is opened replaces the oldest. Whatever grows after
-the first sixth of the run, in which history builds up, is therefore garbage or a leak.
+the first sixth of the run, in which history builds up, is therefore garbage, a leak or a cache that
+fills. The parts of the memory tell them apart, and with ``--small-caches`` the caches fill early.
 """
 
 from __future__ import annotations
 
+import re
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from importlib.util import find_spec
+from math import nan
+from operator import itemgetter
 from pathlib import Path
 from statistics import fmean
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
+import httpx
 import typer
 
 from benchmarks.command import say, start
@@ -23,12 +28,24 @@ from benchmarks.steady.loads import REPORT
 from benchmarks.steady.probes import PROBES, Bench, Mode, Probe, Sample, failures, percentile
 from benchmarks.transactions.report import table
 from benchmarks.transactions.targets import kotoba
-from benchmarks.usage import file_sizes, resident_mib
+from benchmarks.usage import anonymous_mib, file_sizes
 from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["Window", "draw", "report", "soak"]
 
 _WINDOWS: Final = 60
+_MIB: Final = 1 << 20
+_PARTS: Final = {
+    "record cache": "kotoba_cache_bytes",
+    "column cache": "kotoba_column_cache_bytes",
+    "search indexes": "kotoba_search_index_bytes",
+    "block cache": 'kotoba_storage_memory_bytes{part="block_cache"}',
+    "memtables": 'kotoba_storage_memory_bytes{part="memtables"}',
+}
+"""The metric of each part of a server's memory."""
+_REST: Final = "other memory"
+_SMALL_CACHES: Final[dict[str, Any]] = {"cache_bytes_max": 2 * _MIB, "memory_bytes_max": 512 * _MIB}
+"""This budget has a block cache of 16 MiB, and memtables of 8 MiB."""
 _OPEN: Final = (
     "MATCH (c:Customer {id: n % $Customer}) CREATE (c)-[:OPENED]->(:Ticket {number: n, "
     "text: 'topic' + toString(n % 50) + ' case' + toString(n), "
@@ -82,7 +99,7 @@ def soak(bench: Bench, minutes: float) -> list[Window]:
             time.sleep(max(0, began + number * window_s - time.monotonic()))
             minute, sizes = number * window_s / 60, _sizes(bench.kotoba.cluster)
             windows.append(Window(minute, sizes, []))
-            say(f"minute {minute:.1f}:" + "".join(f" {key} {sizes[key]:.0f} MiB" for key in sizes))
+            say(f"minute {minute:.1f}:" + ",".join(f" {key} {sizes[key]:.0f} MiB" for key in sizes))
     for sample in samples:
         windows[min(int(max(0, sample.due - began) / window_s), _WINDOWS - 1)].samples.append(
             sample
@@ -92,7 +109,13 @@ def soak(bench: Bench, minutes: float) -> list[Window]:
 
 def _sizes(cluster: LocalCluster) -> dict[str, float]:
     disk = max(sum(file_sizes(server.data_dir).values()) for server in cluster.nodes.values())
-    return {"memory": max(resident_mib(cluster)), "disk": disk / (1 << 20)}
+    memory, server = max(
+        zip(anonymous_mib(cluster), cluster.nodes.values(), strict=True), key=itemgetter(0)
+    )
+    text = httpx.get(f"{server.url}/metrics", timeout=60).raise_for_status().text
+    metrics = dict(re.findall(r"(?m)^(kotoba_\S+) (\S+)$", text))
+    parts = {name: float(metrics[metric]) / _MIB for name, metric in _PARTS.items()}
+    return {"memory": memory, **parts, _REST: memory - sum(parts.values()), "disk": disk / _MIB}
 
 
 def report(windows: Sequence[Window]) -> Iterator[str]:
@@ -107,7 +130,7 @@ def report(windows: Sequence[Window]) -> Iterator[str]:
         for name in part[0].sizes:
             figures[f"{name}, mean MiB"].append(fmean(window.sizes[name] for window in part))
     rows = (
-        [name, *(f"{value:,.1f}" for value in values), f"{values[5] / values[1]:.2f}"]
+        [name, *(f"{value:,.1f}" for value in values), f"{values[5] / (values[1] or nan):.2f}"]
         for name, values in figures.items()
     )
     yield from table(["Sixth of the run", *"123456", "Last / second"], rows)
@@ -125,7 +148,11 @@ def draw(windows: Sequence[Window], path: Path) -> None:
             panels[name].semilogy(minutes, times, ".-", markersize=3, linewidth=1, label=probe)
         panels[name].set_title(f"{name} latency: ms", fontsize=10, loc="left")
         panels[name].yaxis.set_major_formatter("{x:g}")
-    for name in windows[0].sizes:
+    parts = [_REST, *_PARTS]
+    layers = [[window.sizes[name] for window in windows] for name in parts]
+    panels["memory"].stackplot(minutes, layers, labels=parts, alpha=0.7, zorder=2)
+    panels["memory"].legend(loc="lower center", ncols=3, fontsize=8)
+    for name in ("memory", "disk"):
         sizes = [window.sizes[name] for window in windows]
         panels[name].plot(minutes, sizes, color="#3b6ea5")
         panels[name].set_title(f"{name} use of the largest server: MiB", fontsize=10, loc="left")
@@ -146,6 +173,7 @@ def main(
     scale: Annotated[float, typer.Option(min=0, help="1 is 200,000 nodes.")] = 0.1,
     mode: Annotated[Mode, typer.Option(help="The first two use Bolt.")] = Mode.AUTO_COMMIT,
     partitions: Annotated[int, typer.Option(min=1)] = 64,
+    small_caches: Annotated[bool, typer.Option(help="Use caches that fill in minutes.")] = False,
     picture: Annotated[Path | None, typer.Option(help="Draw a chart into this file.")] = None,
 ) -> None:
     """Run a mixed load on three servers that keep two minutes of history."""
@@ -161,6 +189,7 @@ def main(
             servers=3,
             partitions=partitions,
             history_retention_ms=120_000,
+            **(_SMALL_CACHES if small_caches else {}),
         ) as target,
     ):
         windows = soak(Bench(target, scale, mode), minutes)

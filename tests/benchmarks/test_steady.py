@@ -63,6 +63,7 @@ def test_probes_run_in_every_mode_and_churn_keeps_the_size_of_the_graph(tmp_path
         windows = soak.soak(Bench(target, scale, Mode.AUTO_COMMIT), minutes=0.03)
         tickets = target.database.execute("MATCH (t:Ticket) RETURN count(t), min(t.number) > 1", {})
     assert not list(failures(sample for window in windows for sample in window.samples))
+    assert all(windows[-1].sizes[part] > 0 for part in ("memtables", "search indexes", "memory"))
     assert tickets == [[sizes(scale)["Customer"], True]]
 
 
