@@ -43,6 +43,11 @@ class Structure(Protocol[Entry, Query]):
     saves_maintenance: ClassVar[bool]
     """True if a saved copy holds the work of :meth:`maintain`, which a load need not repeat."""
 
+    is_stale: bool
+    """True if it was loaded with entries that an earlier release derived differently. It answers
+    as that release did, must not be saved, and should be replaced.
+    """
+
     @property
     def size_bytes(self) -> int: ...
 

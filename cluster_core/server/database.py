@@ -452,6 +452,7 @@ class Database:
             self._server.budgets.search_memories,
             self.sharding,
             self.router,
+            self._server.random,
         )
 
     async def _serve_search(self, peer: NodeId, request: SearchRequest) -> SearchAnswer:

@@ -74,6 +74,7 @@ class TextStructure:
     """Implements :class:`cluster_core.search.structure.Structure` for text."""
 
     saves_maintenance: ClassVar = False
+    is_stale = False
 
     def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
         self._properties = tuple(properties)

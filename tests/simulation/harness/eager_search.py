@@ -21,7 +21,8 @@ def eager_search() -> Iterator[None]:
     """Release rows and save indexes within a second. Changes take several pages and turns."""
     with TemporaryDirectory() as root, pytest.MonkeyPatch.context() as patch:
         patch.setattr(SimNode, "search_folder", property(lambda node: Path(root, node.address)))
-        patch.setattr(indexes, "RETAINED_MS", 300)
+        for module in (indexes, local_index):
+            patch.setattr(module, "RETAINED_MS", 300)
         patch.setattr(indexes, "FIRST_SAVE_S", 0.0)
         patch.setattr(indexes, "SAVE_EVERY_S", 0.0)
         patch.setattr(local_index, "_CHANGES_PER_TURN", 2)

@@ -14,7 +14,8 @@ import pytest
 
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
-from cluster_core.coordinator.derived.search import local_index
+from cluster_core.coordinator.derived.search import indexes, local_index
+from cluster_core.coordinator.derived.search.local_index import LocalIndex
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import TooLarge
@@ -124,6 +125,73 @@ def test_an_index_beyond_the_budget_fails_until_there_is_room():
     play_searched(scenario, 0, nodes=1, config=replace(IDLE, storage=storage))
 
 
+WORDS = "CALL db.index.fulltext.queryNodes('words', $word) YIELD node RETURN count(node)"
+
+
+def contents(node):
+    return [index.current for index in node.cluster.node.default.searches.local.values()]
+
+
+@pytest.mark.full
+def test_busy_indexes_are_renewed_at_different_times_and_no_search_waits(monkeypatch):
+    async def scenario(world):
+        writer, *_ = await indexed(world, "[0]")
+        await cypher(writer, INDEXES["words"])
+        await asyncio.sleep(SAVED_S)
+        first, renewed_at = [contents(node) for node in world.nodes], {}
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(LocalIndex, "discard", lambda _: pytest.fail("an index was discarded"))
+            for x in range(1, 80):
+                await cypher(
+                    writer, "MATCH (d:Doc) SET d = {v: [$x], text: 'w' + $x}", **given(x=x)
+                )
+                for at, node in enumerate(world.nodes):
+                    assert await searched(node) == [x]
+                    assert (await cypher(node, WORDS, **given(word=f"w{x}"))).rows == [[1]]
+                    for kind, content in enumerate(contents(node)):
+                        if content is not first[at][kind]:
+                            renewed_at.setdefault((kind, at), x)
+                if len(renewed_at) == 6:
+                    break
+                await asyncio.sleep(0.3)
+        assert all(len({renewed_at[kind, at] for at in range(3)}) > 1 for kind in range(2))
+        assert all(it.rows.count < x - 20 for node in world.nodes for it in contents(node))
+
+    monkeypatch.setattr(local_index, "RELEASED_ROWS_MIN", 15)
+    play_searched(scenario, 0, config=replace(IDLE, partition_count=1))
+
+
+def given(**parameters):
+    return {"parameters": parameters}
+
+
+def test_a_renewal_catches_up_and_serves_recent_snapshots_when_it_takes_over():
+    async def scenario(world):
+        (node,) = await indexed(world)
+        (old,) = contents(node)
+        with pytest.MonkeyPatch.context() as patch:
+            for module in (indexes, local_index):
+                patch.setattr(module, "RETAINED_MS", 5_000)
+            with held(LocalIndex, "_catch_up") as calls:
+                old.structure.is_stale = True
+                await world.until(lambda: bool(calls), 10, "the renewal")
+                past = (await cypher(node, "CREATE (:Doc {v: [4]})")).timestamp
+                assert await searched(node) == [1, 2, 3, 4]
+                assert any(node.search_folder.rglob("manifest"))
+            await asyncio.sleep(3)
+            assert contents(node) == [old]
+            recent = (await cypher(node, "CREATE (:Doc {v: [5]})")).timestamp
+            await cypher(node, "CREATE (:Doc {v: [6]})")
+            await world.until(lambda: contents(node) != [old], 10, "the takeover")
+            (new,), before = contents(node), builds(node)
+            assert new.rows.live_count == 6
+            assert await searched(node, as_of=recent) == [1, 2, 3, 4, 5]
+            assert await searched(node, as_of=past) == [1, 2, 3, 4]
+            assert builds(node) == before
+
+    play_searched(scenario, 0, nodes=1)
+
+
 BIG_SEARCH = "CALL db.index.vector.queryNodes('big', 1, range(1, 1000)) YIELD node RETURN node.v[0]"
 BIG_NODES = "UNWIND range(1, $count) AS x CREATE (:Big {v: [y IN range(x, x + 999) | toFloat(y)]})"
 
@@ -155,6 +223,16 @@ def test_an_index_is_rebuilt_if_it_fits_only_without_its_ended_rows():
     async def scenario(node):
         await cypher(node, "MATCH (n:Big) SET n.v = [x IN n.v | x + 1]")
         assert (await cypher(node, BIG_SEARCH)).rows == [[2]]
+
+    play_within_budget(scenario)
+
+
+def test_an_index_gives_way_to_its_renewal_if_both_do_not_fit():
+    async def scenario(node):
+        contents(node)[1].structure.is_stale = True
+        await asyncio.sleep(local_index.REPLACE_AFTER_S + 2 * SAVED_S)
+        assert not contents(node)[1].structure.is_stale
+        assert (await cypher(node, BIG_SEARCH)).rows == [[1]]
 
     play_within_budget(scenario)
 

@@ -18,9 +18,15 @@ from cluster_core.catalog.indexes import IndexTable
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import SearchMetrics
+from cluster_core.common.ports import Random
 from cluster_core.common.supervision import spawn
 from cluster_core.coordinator.derived.search.feed import VersionFeed
-from cluster_core.coordinator.derived.search.local_index import Content, LocalIndex, Resources
+from cluster_core.coordinator.derived.search.local_index import (
+    RETAINED_MS,
+    Content,
+    LocalIndex,
+    Resources,
+)
 from cluster_core.coordinator.derived.search.memory import SearchMemory
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import KotobaError, Unavailable
@@ -37,18 +43,12 @@ LOOK_EVERY_S: Final = 0.5
 """The interval at which the catalog and the local replicas are checked for news."""
 REFRESH_EVERY_S: Final = 15.0
 """An index is advanced this often without news, so that its change log is not collected."""
-RETAINED_MS: Final = 30_000
-"""Ended rows are kept this long, for the snapshots of open transactions."""
 FIRST_SAVE_S: Final = 2.0
 SAVE_EVERY_S: Final = 60.0
 SAVE_PAUSE: Final = 20
 """The interval between saves grows by this many times the duration of the last one."""
 RESAVE_EVERY_S: Final = 3_600.0
 """An unchanged index is saved this often, so that its copy stays within the history retention."""
-RELEASED_ROWS_MIN: Final = 1_000_000
-"""An index is rebuilt, to renumber its rows, once it has released this many plus ten times as many
-as are live.
-"""
 IDLE_S: Final = 30.0
 IDLE_SLOWDOWN: Final = 10
 """A database that is unused for that long looks so many times less often, unless it stays warm."""
@@ -79,6 +79,7 @@ class SearchIndexes:
         peers: list[SearchMemory],
         sharding: Sharding,
         router: Router,
+        random: Random,
     ) -> None:
         self.workers: Final = workers
         self.metrics: Final = metrics
@@ -102,6 +103,7 @@ class SearchIndexes:
             sharding.held,
             self._demand_sharding,
             self._drop_outdated,
+            random,
         )
         self._upkeep: dict[int, asyncio.Task[None]] = {}
         self._is_closed = False
@@ -289,9 +291,6 @@ class _Upkeep:
         rows, structure, resources = content.rows, content.structure, self._resources
         if len(freed := rows.release(rows.watermark - first_of_ms(RETAINED_MS))):
             await resources.workers.background(partial(structure.remove, freed))
-        if rows.released > RELEASED_ROWS_MIN + 10 * rows.live_count:
-            self._index.discard()
-            return 0.0
         if structure.backlog:
             await resources.workers.background(structure.maintain)
             if structure.saves_maintenance:
@@ -299,7 +298,7 @@ class _Upkeep:
             if not self._index.find_room(content):
                 self._index.overflow()
                 return LOOK_EVERY_S
-        if resources.saved is not None and self._is_save_due(content):
+        if resources.saved is not None and not structure.is_stale and self._is_save_due(content):
             await self._save(resources.saved, content)
         return BUSY_PAUSE_S if structure.backlog else LOOK_EVERY_S
 

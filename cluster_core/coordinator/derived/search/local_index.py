@@ -6,7 +6,12 @@ tear it. A snapshot below the floor gets a separate index, built for that timest
 In a sharded database the content has only the partitions of this server's replicas. That set is
 fixed: when the replicas move, a second task builds its replacement while it serves.
 
-When memory is short, content with outdated partitions gives way, even during its build or load.
+Content is *renewed* in the same way if most of its row numbers are those of released rows, or if it
+has the analysis of an earlier release. Nothing waits for a renewal, so it takes over only once it
+has caught up, and can serve the snapshots of open transactions.
+
+When memory is short, content with outdated partitions gives way, even during its build or load. So
+does content that is being renewed.
 
 A saved copy is loaded even if the replicas have moved. It is not used if it belongs to another
 cluster, disaster recovery, definition or format, if a mode has changed or a replica has diverged,
@@ -18,13 +23,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from cluster_core.common.memory import SMALL_BYTES
 from cluster_core.common.metrics import SearchMetrics
+from cluster_core.common.ports import Random
 from cluster_core.common.scheduler import give_way
 from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import in_chunks
@@ -58,6 +64,13 @@ RESUME_GROWTH: Final = 1.05
 """That pause ends once the other indexes leave this many times the room that was too small."""
 REPLACE_AFTER_S: Final = 2.0
 """Outdated content is replaced after this time plus that of its build, as more moves may follow."""
+RETAINED_MS: Final = 30_000
+"""Ended rows are kept this long, for the snapshots of open transactions."""
+RELEASED_ROWS_MIN: Final = 1_000_000
+"""Content may release this many rows, plus ten for each live one, before it is renewed. Each server
+allows it between one and two times that, at random, so that they do not all build at once.
+"""
+CATCH_UP_EVERY_S: Final = 0.5
 _CHANGES_PER_TURN: Final = 1_000
 _ADD_US: Final = 50
 
@@ -76,7 +89,8 @@ class Resources:
     demand_sharding: Callable[[bool], None]
     """Turns sharding on if this server lacks a partition. The argument is True for an overflow."""
     drop_outdated: Callable[[], None]
-    """Frees the content of every index that has other partitions than it should."""
+    """Calls :meth:`LocalIndex.drop_outdated` of every index."""
+    random: Random
 
 
 @dataclass(slots=True, eq=False)
@@ -93,6 +107,8 @@ class Content:
     """The partitions whose rows it has, or None if the database was not sharded at its build."""
     is_abandoned: bool = False
     """It was outdated before it was finished, and gave up its room. Its build or load must end."""
+    leeway: float = 0.0
+    """The random factor of its limit on released rows, once that is needed."""
 
     @property
     def size_bytes(self) -> int:
@@ -166,6 +182,18 @@ class LocalIndex:
         """True if the content has other partitions than it should."""
         return self.current is not None and self.current.held != self._resources.held()
 
+    @property
+    def _is_replacing(self) -> bool:
+        return self._replacement is not None and not self._replacement.done()
+
+    def _needs_renewal(self) -> bool:
+        if (content := self.current) is None:
+            return False
+        excess = content.rows.released / (RELEASED_ROWS_MIN + 10 * content.rows.live_count)
+        if excess > 1 and not content.leeway:
+            content.leeway = self._resources.random.uniform(1, 2)
+        return content.structure.is_stale or excess > (content.leeway or 1)
+
     def too_large(self, *, is_historic: bool = False) -> TooLarge:
         """Return the error. The full size is unknown, because a build stops at the limit."""
         memory = self._resources.memory
@@ -200,8 +228,8 @@ class LocalIndex:
         self.current = self.historic = None
 
     def drop_outdated(self) -> None:
-        """Free the content that has other partitions than it should, finished or not."""
-        if self.is_outdated:
+        """Free the content that is being renewed, or has other partitions than it should."""
+        if self.is_outdated or (self._is_replacing and self._needs_renewal()):
             self.discard()
         for content in self._unfinished:
             if not content.is_historic and content.held != self._resources.held():
@@ -220,7 +248,7 @@ class LocalIndex:
         """
         while not self.is_closed:
             content = self.valid()
-            if content is None and self._replacement is not None and not self._replacement.done():
+            if content is None and self._is_replacing:
                 await _outcome(self._replacement, patience_s, is_own=False)
             elif content is None or point.timestamp > content.rows.watermark:
                 is_idle = self._task is None or self._task.done()
@@ -246,15 +274,15 @@ class LocalIndex:
         raise self.closed()
 
     async def replace_if_due(self) -> None:
-        """Start to build the replacement of content that has been outdated for long enough."""
+        """Start to build the replacement of content that has needed one for long enough."""
         now = asyncio.get_running_loop().time()
-        if not self.is_outdated or (self._replacement is not None and not self._replacement.done()):
+        if self._is_replacing or not (self.is_outdated or self._needs_renewal()):
             self._outdated_at = None
         elif self._outdated_at is None:
             self._outdated_at = now
         elif now >= self._outdated_at + REPLACE_AFTER_S + self._build_s:
             point = await self._feed.now()
-            if self.is_outdated:
+            if self.is_outdated or self._needs_renewal():
                 self._replacement = self._start(self._reach(None, point))
 
     async def blank(self) -> Structure[Any, Any]:
@@ -306,16 +334,38 @@ class LocalIndex:
         now = asyncio.get_running_loop().time
         began = now()
         try:
-            if (content := await self._loaded(point)) is None:
+            if self.current is not None or (content := await self._loaded(point)) is None:
                 self._held = self._resources.held()
                 content = await self._built(point, self._held)
-            if content.is_abandoned:
-                raise _Stale
-            self.current, self._held = content, content.held
-            self.is_too_large = False
-            self._resources.memory.record()
         finally:
             self._build_s = now() - began
+        await self._catch_up(content)
+        if content.is_abandoned:
+            raise _Stale
+        self.current, self._held = content, content.held
+        self.is_too_large = False
+        self._resources.memory.record()
+
+    async def _catch_up(self, content: Content) -> None:
+        """Advance a renewal beside the content that serves, for as long as ended rows are kept."""
+        now = asyncio.get_running_loop().time
+        until = now() + RETAINED_MS / 1000
+        self._unfinished.append(content)
+        try:
+            while self.current and self.current.held == content.held and now() < until:
+                await asyncio.sleep(CATCH_UP_EVERY_S)
+                with suppress(KotobaError):  # the next round or a search reads these changes
+                    if (point := await self._feed.now()).timestamp > content.rows.watermark:
+                        await self._advance(content, point)
+                await self._drain(content)
+        finally:
+            self._unfinished.remove(content)
+
+    async def _drain(self, content: Content) -> None:
+        """Make a replacement as fast as the content that still serves, if there is any."""
+        while self.current is not None and content.structure.backlog:
+            await self._resources.workers.background(content.structure.maintain)
+            self._require_room(content)
 
     def overflow(self) -> None:
         """Give up the content because it does not fit, and pause before another build of it."""
@@ -425,10 +475,8 @@ class LocalIndex:
                     await self._resources.memory.admit_page(size)
                     await self._apply(content, page)
                     self.progress = len(cursor.states) / len(partitions)
-            # A replacement takes over once it is as fast as the content that still serves.
-            while is_replacement() and content.structure.backlog:
-                await self._resources.workers.background(content.structure.maintain)
-                self._require_room(content)
+            if not is_historic:
+                await self._drain(content)
         finally:
             self._unfinished.remove(content)
             self.progress = 0.0
