@@ -666,7 +666,7 @@ class GraphPlanner:
 
 
 def _overlap(one: Link, other: Link) -> bool:
-    if one.clause != other.clause or one.mode == "walk":
+    if one.clause != other.clause or one.mode == "walk" or one.shortest or other.shortest:
         return False
     return one.types is None or other.types is None or not {*one.types}.isdisjoint(other.types)
 

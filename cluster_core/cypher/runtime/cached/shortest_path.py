@@ -145,7 +145,7 @@ class CachedShortest(_ShortestStage):
         if self.inputs is None or len(rows) == 1:
             return np.arange(len(rows)), np.arange(len(rows))
         keys = []
-        for column in map(rows.column, {end, *self.inputs, *self.way.others}):
+        for column in map(rows.column, {end, *self.inputs}):
             if (columns := column.key_columns()) is None:
                 identities = map(id, column.items) if type(column) is Objects else range(len(rows))
                 columns = [np.fromiter(identities, np.int64)]

@@ -4,6 +4,8 @@ Each row is a bidirectional search (:mod:`cluster_core.scan.breadth_first`). If 
 several rows, its side is kept as a *shared tree*. Whatever the rows spend on their other sides is
 credited to that tree, which therefore grows as long as growing is the cheaper choice. A few pairs
 stay bidirectional, and many pairs with one end become one search.
+
+As in Neo4j, a shortest path may use the relationships of the other patterns of its ``MATCH``.
 """
 
 from __future__ import annotations
@@ -52,13 +54,13 @@ class Tree:
     generation of the column cache alive until the next garbage collection.
     """
 
-    def __init__(self, stage: Shortest, end: _End, row: Row, walked: set[bytes]) -> None:
+    def __init__(self, stage: Shortest, end: _End, row: Row, avoided: bytes = b"") -> None:
         start, self.is_far = end
         self.side = Side(start, partial(Tree._expand, weakref.proxy(self)), stage.run.spend)
         self.row = row
         """The row on which the per-relationship predicates are evaluated."""
-        self.walked = walked
-        """The relationships that the paths must not use."""
+        self._avoided = avoided
+        """The key of a relationship that the paths must not use: the first one of a cycle."""
         self.is_shared = False
         self.size_bytes = 0
         self.work = 0
@@ -88,14 +90,14 @@ class Tree:
 
     async def _follow(self, nodes: list[EntityId]) -> None:
         stage, run, ways_in = self._stage, self._stage.run, self._ways_in
-        seen, walked = self.side.depths, self.walked
+        seen, avoided = self.side.depths, self._avoided
         await stage.read(nodes, self._direction)
         steps, edges = [], 0
         for node in nodes:
             edges += len(hops := stage.known[self._direction, node])
             for hop in hops:
                 if hop[0] not in seen and not (
-                    walked and hop[1] + (node if hop[3] else hop[0]) in walked
+                    avoided and hop[1] + (node if hop[3] else hop[0]) == avoided
                 ):
                     steps.append((node, hop))
                 run.work += 1
@@ -248,25 +250,23 @@ class Shortest(TrailSearch):
         end = far if self._uses[far] > self._uses[near] else near
         if self._is_round_trip(row) or (self._uses[end] < 2 and end not in self._trees):
             return None
-        walked, tree = self.way.walked(row), self._trees.pop(end, None)
-        if tree is not None and not self._serves(tree, row, walked):
+        tree = self._trees.pop(end, None)
+        if tree is not None and not self._serves(tree, row):
             self.keep_for_trees(-tree.size_bytes)
             tree = None
         in_use = 0 if tree is None else tree.size_bytes
         while self._trees_bytes - in_use > _IDLE_MEMORY_SHARE * self._memory_max:
             self.keep_for_trees(-self._trees.pop(next(iter(self._trees))).size_bytes)
         if tree is None:
-            tree = Tree(self, end, row, walked)
+            tree = Tree(self, end, row)
             tree.is_shared = True
-            tree.hold(_TREE_BYTES + _STEP_BYTES * len(walked))
+            tree.hold(_TREE_BYTES)
         self._trees[end] = tree
         return tree
 
-    def _serves(self, tree: Tree, row: Row, walked: set[bytes]) -> bool:
+    def _serves(self, tree: Tree, row: Row) -> bool:
         """Return True if ``row`` allows the same relationships as the row that began ``tree``."""
-        if self.inputs is None or tree.walked != walked:
-            return False
-        return all(row[slot] is tree.row[slot] for slot in self.inputs)
+        return self.inputs is not None and all(row[slot] is tree.row[slot] for slot in self.inputs)
 
     @property
     def _memory_max(self) -> int:
@@ -324,7 +324,7 @@ class Shortest(TrailSearch):
         if self._is_round_trip(row):
             met = await self._shortest_cycles(row) if self.cycles else None
         else:
-            met = await self._meet(row, start, way.most, way.walked(row), shared)
+            met = await self._meet(row, start, way.most, shared)
         if met is None:
             return
         length, paths = met
@@ -351,18 +351,15 @@ class Shortest(TrailSearch):
         if way.most == 0:
             return None
         await self.read([start], way.direction)
-        walked, most = way.walked(row), way.most
+        most = way.most
         found: list[Iterator[list[Relationship]]] = []
         for hop in self.known[way.direction, start]:
             first, passing = self.relationship(start, hop), self.run.passing_bytes
             await self.run.spend(5)
-            if (
-                key_of(first) in walked
-                or not (await allowed(self.run, self.way, [(row, first)]))[0]
-            ):
+            if not (await allowed(self.run, self.way, [(row, first)]))[0]:
                 continue
             rest = None if most is None else most - 1
-            back = await self._meet(row, hop[0], rest, walked | {key_of(first)})
+            back = await self._meet(row, hop[0], rest, avoided=key_of(first))
             if back is None:
                 self.run.passing_bytes = passing
                 continue
@@ -379,13 +376,13 @@ class Shortest(TrailSearch):
         row: Row,
         start: EntityId,
         most: int | None,
-        walked: set[bytes],
         shared: Tree | None = None,
+        avoided: bytes = b"",
     ) -> Found | None:
-        """Search from ``start`` to the far node, without the relationships in ``walked``."""
+        """Search from ``start`` to the far node, without the relationship ``avoided``."""
         ends = (start, False), (row[self.way.far].id, True)
-        first = shared or Tree(self, ends[0], row, walked)
-        second = Tree(self, ends[not first.is_far], row, walked)
+        first = shared or Tree(self, ends[0], row, avoided)
+        second = Tree(self, ends[not first.is_far], row, avoided)
         middles = await meet(first.side, second.side, most)
         has_room = self._trees_bytes < _GROWING_MEMORY_SHARE * self._memory_max
         first.side.credit = first.side.credit + second.work if has_room else 0

@@ -180,16 +180,31 @@ async def test_shared_searches_agree_with_brute_force(node, monkeypatch, seed):
                 assert set(found[number]) <= set(shortest), context
 
 
-async def test_rows_that_exclude_different_relationships_share_no_tree(node):
-    await create(node, "Two", 3, [[0, 1, 0], [0, 1, 0], [1, 2, 0]])
-    statement = """MATCH (a:Two {i: 0})-[x]->(), p = shortestPath((a)-[*]->(b:Two))
-        RETURN x.k, b.i, [r IN relationships(p) | r.k] ORDER BY x.k, b.i"""
-    assert await rows_of(node, statement) == [
-        [0, 1, [1]],
-        [0, 2, [1, 2]],
-        [1, 1, [0]],
-        [1, 2, [0, 2]],
-    ]
+@pytest.mark.usefixtures("_on_either")
+@pytest.mark.parametrize("function", ["shortestPath", "allShortestPaths"])
+@pytest.mark.parametrize(
+    ("others", "condition", "lengths"),
+    [
+        ("(a)-[x]->()", "true", [2, 2]),
+        ("(a)-[x]->()", "NOT x IN relationships(p)", [2, 3]),
+        ("(a)-[*1..2]->()", "true", [2] * 5),
+        ("(a)-[x]->(), (a)-[y]->()", "true", [2, 2]),
+        ("q = shortestPath((a)-[*]-(b))", "true", [2]),
+        ("q = allShortestPaths((a)-[*]-(b))", "length(q) = 2", [2]),
+    ],
+)
+async def test_a_path_may_use_the_relationships_of_other_patterns(
+    node, function, others, condition, lengths
+):
+    """The way from 0 to 3 shares its first step with that to 2, and has a detour."""
+    edges = [[0, 1, 0], [1, 2, 0], [1, 3, 0], [0, 4, 0], [4, 5, 0], [5, 3, 0]]
+    if not await value_of(node, "RETURN EXISTS { (:Fork) }"):
+        await create(node, "Fork", 6, edges)
+    path = f"p = {function}((a)-[*]-(c))"
+    for patterns in (f"{others}, {path}", f"{path}, {others}"):
+        statement = f"""MATCH (a:Fork {{i: 0}}), (b:Fork {{i: 2}}), (c:Fork {{i: 3}}), {patterns}
+            WHERE {condition} RETURN length(p) ORDER BY length(p)"""
+        assert await rows_of(node, statement) == [[length] for length in lengths]
 
 
 @pytest.mark.slow
