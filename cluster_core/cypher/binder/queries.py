@@ -382,6 +382,8 @@ def _nested(expression: Expression, scope: Scope) -> Expression:
     info = scope.info
     first_slot, first_use = len(info.names), len(info.uses)
     form, query = _as_query(expression, scope)
+    if isinstance(expression, expressions.PatternComprehension) and expression.pattern.variable:
+        scope = scope.without(expression.pattern.variable.name)  # the path shadows it
     info.depth += SUBQUERY_NESTING
     inner = _query(query, scope.inner(), "expression")
     info.depth -= SUBQUERY_NESTING

@@ -92,6 +92,9 @@ class Scope:
     def inner(self) -> Scope:
         return Scope(self.info, outer=self)
 
+    def without(self, name: str) -> Scope:
+        return Scope(self.info, {it: slot for it, slot in self.visible().items() if it != name})
+
     def visible(self) -> dict[str, int]:
         return self.own if self.outer is None else self.outer.visible() | self.own
 

@@ -47,6 +47,10 @@ ANSWERS: list[tuple[str, list[Any]]] = [
     ("MATCH (a:Person) OPTIONAL MATCH (a)-->(c:City) RETURN count(c)", [2]),
     ("OPTIONAL MATCH (a:Nobody) MATCH (a) RETURN 1", []),
     (f"{ADA} WITH elementId(a) AS cid MATCH (b) WHERE id(b) IN [cid, 'x', 1] RETURN b.age", [36]),
+    ("MATCH p = (c:Cook) RETURN [p = (c)-[:KNOWS*2]->() | length(p)] + length(p)", [[2, 2, 0]]),
+    (f"{ADA} RETURN [p IN [7] | [p = (a)-->(:City) WHERE length(p) = 1 | 1] + p]", [[[1, 7]]]),
+    (f"{ADA} RETURN [p = (a)-->(c:City) | size([p = (c)<--() | p]) + length(p)]", [[3]]),
+    ("MATCH p = (:Cook)-->() RETURN count(*) + size([p = (:City)<--() | p])", [4]),
     # Variable length
     (f"{ADA}-[r:KNOWS*2]->() RETURN [x IN r | x.since]", [[1, 2], [9, 3]]),
     (f"{ADA} MATCH ()-[r:KNOWS*2]->(a) RETURN [x IN r | x.since]", [[2, 3], [9, 3]]),

@@ -18,6 +18,8 @@ REFUSED = [
     ("MATCH (a) RETURN a.x, count(*) ORDER BY »a.y", "UndefinedVariable"),
     ("MATCH (a) UNWIND [1] AS »a RETURN a", "VariableAlreadyBound"),
     ("MATCH (a) CALL { »RETURN 1 AS a } RETURN a", "VariableAlreadyBound"),
+    ("MATCH (a) RETURN [»a = (a)-->() | 1]", "VariableAlreadyBound"),
+    ("MATCH p = (a) RETURN COUNT { »p = (a)-->() }", "VariableAlreadyBound"),
     ("MATCH (a) MERGE (»a:L)-[:T]->()", "VariableAlreadyBound"),
     ("MATCH ()-[r]->(»r) RETURN r", "VariableTypeConflict"),
     ("MATCH ()-[r]->(), ()-[»r]->() RETURN r", "RelationshipUniquenessViolation"),
