@@ -407,6 +407,10 @@ class Writes(Protocol):
         """
         ...
 
+    def count_ignored(self, properties: Mapping[str, Value]) -> None:
+        """Count the assignments of a ``SET`` that skips a deleted element, as Neo4j does."""
+        ...
+
     def set_labels(
         self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
     ) -> None: ...

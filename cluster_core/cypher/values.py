@@ -81,6 +81,10 @@ class Element:
             raise NotLoaded(self)
         return self.properties
 
+    def remaining_properties(self) -> dict[str, Value]:
+        """Like :meth:`current_properties`, but a deleted element has none."""
+        return {} if self.deleted else self.current_properties()
+
     def _gone(self) -> CypherError:
         message = f"this {type(self).__name__.lower()} was deleted earlier in the statement"
         return CypherError("EntityNotFound", "DeletedEntityAccess", message)

@@ -7,13 +7,16 @@ from typing import Final
 from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.ids import integer_id
-from cluster_core.cypher.values import Datum, Element, Kind, Relationship
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship
 from cluster_core.graph.model.cid import cid_text
 
-__all__ = ["TABLE", "id_of"]
+__all__ = ["TABLE", "id_of", "properties_of"]
 
 
-def _properties(value: Element | dict[str, Datum]) -> dict[str, Datum]:
+def properties_of(value: Element | dict[str, Datum]) -> dict[str, Datum]:
+    """As in Neo4j, a deleted node has no properties, while a deleted relationship is an error."""
+    if isinstance(value, Node):
+        return value.remaining_properties()
     return value.current_properties() if isinstance(value, Element) else value
 
 
@@ -61,8 +64,10 @@ TABLE: Final = (
         body=lambda context, _: context.database,
         needs_context=True,
     ),
-    Function("properties", (_KEYED,), Kind.MAP, body=_properties, reads_records=True),
-    Function("keys", (_KEYED,), Kind.LIST, body=lambda it: [*_properties(it)], reads_records=True),
+    Function("properties", (_KEYED,), Kind.MAP, body=properties_of, reads_records=True),
+    Function(
+        "keys", (_KEYED,), Kind.LIST, body=lambda it: [*properties_of(it)], reads_records=True
+    ),
     Function("type", (Kind.RELATIONSHIP,), Kind.STRING, body=lambda it: it.type),
     Function("startNode", (Kind.RELATIONSHIP,), Kind.NODE, body=lambda it: it.source),
     Function("endNode", (Kind.RELATIONSHIP,), Kind.NODE, body=lambda it: it.target),

@@ -103,7 +103,7 @@ class ExpressionParser(PatternParser):
     def _after_is(self, operand: Expression) -> Expression:
         is_negated = self.accept("NOT")
         if self.accept("NULL"):
-            return expressions.Unary("IS NOT NULL" if is_negated else "IS NULL", operand)
+            return _null_test("IS NOT NULL" if is_negated else "IS NULL", operand)
         test: Expression
         if self.accept("TYPED") or self.accept(":", ":"):
             test = expressions.IsTyped(operand, type_spec(self, self.bars))
@@ -285,7 +285,7 @@ class ExpressionParser(PatternParser):
             if isinstance(found, expressions.PatternPredicate):
                 found = Subquery("EXISTS", Query([[Match([found.pattern], None)]]))
             else:
-                found = expressions.Unary("IS NOT NULL", found)
+                found = _null_test("IS NOT NULL", found)
         else:
             variable, source = self.iteration()
             self.expect("WHERE")
@@ -297,7 +297,7 @@ class ExpressionParser(PatternParser):
         element = self.variable()
         self.expect(",")
         value = expressions.Property(element, self.name("the name of a property"))
-        tests = [expressions.Unary("IS NOT NULL", it) for it in (element, value)]
+        tests = [_null_test("IS NOT NULL", it) for it in (element, value)]
         return expressions.Case(None, [tests[0]], [tests[1]], None)
 
     def iteration(self) -> tuple[expressions.Variable, Expression]:
@@ -464,3 +464,9 @@ def _all_reduce(reduction: expressions.Reduce, condition: Expression) -> Express
     step = expressions.Case(None, [is_decided], [state], item(values, 0))
     initial = expressions.ListOf([reduction.initial, expressions.Constant(True)])
     return item(expressions.Reduce(state, initial, reduction.variable, reduction.source, step), 1)
+
+
+def _null_test(operator: str, operand: Expression) -> Expression:
+    if isinstance(operand, expressions.Property):
+        operand.null_if_deleted = True
+    return expressions.Unary(operator, operand)

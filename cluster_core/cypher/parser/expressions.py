@@ -129,6 +129,8 @@ class Property(Expression):
     PARTS = ("subject",)
     subject: Expression
     key: str
+    null_if_deleted: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    """Set in a test for null. Elsewhere, reading a deleted element is an error."""
 
 
 @dataclass(slots=True)

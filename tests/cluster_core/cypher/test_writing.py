@@ -74,7 +74,14 @@ async def test_write_statements_leave_the_expected_graph(
         ("MERGE (:Nobody {v: 1 / 0})", "DivisionByZero"),
         ("OPTIONAL MATCH (a:Nobody) CREATE (a)-[:T]->({v: 3})", "InvalidArgumentType"),
         ("MATCH (a:A) DELETE a", "DeleteConnectedNode"),
-        ("MATCH (a:A) DETACH DELETE a SET a.v = 3", "DeletedEntityAccess"),
+        ("MATCH (a:A) DETACH DELETE a SET a.v = a.v + 1", "DeletedEntityAccess"),
+        ("MATCH (a:A) DETACH DELETE a SET a:B", "DeletedEntityAccess"),
+        ("MATCH (a:A) DETACH DELETE a REMOVE a:A", "DeletedEntityAccess"),
+        ("MATCH (a:A) DETACH DELETE a SET a.v = {k: 1}", "InvalidPropertyType"),
+        ("MATCH (a:A) DETACH DELETE a RETURN labels(a)", "DeletedEntityAccess"),
+        ("MATCH (a:A) DETACH DELETE a MERGE (a)-[:T]->()", "DeletedEntityAccess"),
+        ("MATCH ()-[r]->() DELETE r RETURN properties(r)", "DeletedEntityAccess"),
+        ("MATCH (a)-[r]->() DELETE r SET a = r", "DeletedEntityAccess"),
         ("MATCH (a:A) DELETE a.v", "InvalidArgumentType"),
     ],
 )
@@ -85,6 +92,50 @@ async def test_a_failed_statement_writes_nothing(
         await node.execute_cypher(statement)
     assert caught.value.reason == reason
     assert await value_of(node, VALUES) == [1, 2]
+
+
+AFTER_DELETION: list[tuple[str, Any, Any]] = [
+    ("RETURN n:A|B", False, True),
+    ("RETURN n:!A", True, True),
+    ("RETURN n:$any(['A', 'B'])", False, True),
+    ("RETURN EXISTS { (n) }", True, True),
+    ("RETURN EXISTS { (n:A|B) WHERE n.v > 0 }", False, True),
+    ("OPTIONAL MATCH (n:B {v: 2}), (m) RETURN m.v", None, 2),
+    ("RETURN properties(n)", {}, {"v": 2}),
+    ("RETURN keys(n)", [], ["v"]),
+    ("RETURN n {.*}", {}, {"v": 2}),
+    ("RETURN n.v IS NULL", True, False),
+    ("WITH n {.*} AS map WHERE map.v IS NULL OR map.v = 2 RETURN map.v", None, 2),
+    ("SET n.v = 3, n.w = 4 RETURN properties(n)", {}, {"v": 3, "w": 4}),
+    ("SET n = {w: 4} RETURN properties(n)", {}, {"w": 4}),
+    ("SET n += {w: 4} REMOVE n.v RETURN properties(n)", {}, {"w": 4}),
+    ("CREATE (m) SET m += n RETURN properties(m)", {}, {"v": 2}),
+    ("RETURN [r:T, type(r), r {.*}]", [False, "T", {}], [False, "T", {}]),
+    ("SET r.v = 1 RETURN r.v IS NULL", True, True),
+]
+"""The end of a statement, and its result for a deleted node and for a remaining one."""
+
+
+@pytest.mark.parametrize("copies", [1, 40], ids=["rows", "vectors"])
+async def test_deleted_elements_among_the_rows_are_empty(node: KotobaCluster, copies: int) -> None:
+    start = """MATCH (a:A)-[r]->(b) DETACH DELETE a
+        WITH * UNWIND range(1, $copies) AS copy UNWIND [a, b] AS n WITH n, r"""
+    for ending, *values in AFTER_DELETION:
+        transaction = node.begin_cypher()
+        result = await transaction.run(f"{start} {ending}", {"copies": copies})
+        transaction.rollback()
+        assert sorted(map(repr, result.rows)) == sorted(repr([it]) for it in values * copies), (
+            ending
+        )
+
+
+@pytest.mark.parametrize("batches", ["", "IN TRANSACTIONS OF 1 ROW"])
+async def test_a_row_may_set_a_node_that_an_earlier_one_deleted(
+    node: KotobaCluster, batches: str
+) -> None:
+    statement = "MATCH (a:A) UNWIND [3, 4] AS v CALL (a, v) { SET a.v = v DETACH DELETE a }"
+    await node.execute_cypher(f"{statement} {batches}")
+    assert await value_of(node, VALUES) == [2]
 
 
 async def test_merge_names_the_property_that_is_null(node: KotobaCluster) -> None:

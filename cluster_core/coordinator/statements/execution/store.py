@@ -465,6 +465,9 @@ class SnapshotStore:
     ) -> bool:
         return self.changes.set_properties(element, properties, replace=replace)
 
+    def count_ignored(self, properties: Mapping[str, Value]) -> None:
+        self.changes.operations.properties_set += sum(it is not None for it in properties.values())
+
     def set_labels(
         self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
     ) -> None:

@@ -136,6 +136,7 @@ class CachedStore:
     create_node = _forwarded(Store.create_node)
     create_relationship = _forwarded(Store.create_relationship)
     set_properties = _forwarded(Store.set_properties)
+    count_ignored = _forwarded(Store.count_ignored)
     set_labels = _forwarded(Store.set_labels)
     lock = _forwarded(Store.lock)
     delete = _forwarded(Store.delete)

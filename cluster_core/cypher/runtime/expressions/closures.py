@@ -110,7 +110,8 @@ def _map_projection(expression: expressions.MapProjection, part: Parts) -> Closu
             return None
         if not expression.everything:
             return entries(row, run)
-        run.handle(value := properties(whole) | entries(row, run))
+        own = whole.remaining_properties() if isinstance(whole, Element) else properties(whole)
+        run.handle(value := own | entries(row, run))
         return value
 
     return projected
@@ -118,6 +119,9 @@ def _map_projection(expression: expressions.MapProjection, part: Parts) -> Closu
 
 def _property(expression: expressions.Property, part: Parts) -> Closure:
     subject, key, start = part(expression.subject), expression.key, expression.start
+    read = (
+        Element.remaining_properties if expression.null_if_deleted else Element.current_properties
+    )
 
     def looked_up(row: Row, run: ExecutionContext) -> Datum:
         value = subject(row, run)
@@ -125,7 +129,7 @@ def _property(expression: expressions.Property, part: Parts) -> Closure:
             return value.get(key)
         try:
             if isinstance(value, Element):
-                return value.current_properties().get(key)
+                return read(value).get(key)
             return operators.property_of(value, key)
         except CypherError as error:
             raise error.at(start) from None
@@ -390,9 +394,9 @@ def _has_labels(expression: expressions.HasLabels, part: Parts) -> Closure:
     def labelled(row: Row, run: ExecutionContext) -> Datum:
         value = subject(row, run)
         if type(value) is Node:
-            return holds(value.current_labels())
+            return holds(() if value.deleted else value.current_labels())
         if type(value) is Relationship:
-            return holds((value.type,))
+            return holds(() if value.deleted else (value.type,))
         if value is None:
             return None
         raise type_error(f"{kind_of(value)} has no labels").at(expression.start)
@@ -410,7 +414,9 @@ def _has_dynamic_labels(expression: expressions.HasDynamicLabels, part: Parts) -
         try:
             if not isinstance(element, Node | Relationship):
                 raise type_error(f"{kind_of(element)} has no labels")
-            own = element.current_labels() if isinstance(element, Node) else (element.type,)
+            own: tuple[str, ...] = ()
+            if not element.deleted:
+                own = element.current_labels() if isinstance(element, Node) else (element.type,)
             return _holds(expression.labels, own, iter(given))
         except CypherError as error:
             raise error.at(expression.start) from None

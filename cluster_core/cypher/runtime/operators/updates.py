@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, cast
 from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelationship
 from cluster_core.cypher.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.functions.elements import properties_of
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.property_values import are_short, equals_nothing, stored
 from cluster_core.cypher.runtime.context import (
@@ -279,8 +280,11 @@ async def _set(
         assert first.value is not None
         if isinstance(value := await first.value.value(run, row), Element):
             await run.load((value,))
-            value = value.current_properties()
+            value = properties_of(value)
         properties, replaces = _storable(run, value), change.replace
+    if subject.deleted:
+        run.store.count_ignored(properties)
+        return
     for order in orders:
         properties = order.properties(run, row, subject, properties, replaces=replaces)
     if run.store.set_properties(subject, properties, replace=replaces):
