@@ -51,7 +51,9 @@ class WaitingWrites:
         if (earlier := self._waiting.pop(key, None)) is not None and self._waits(key, earlier):
             begin, due = min(begin, earlier.begin), earlier.due
         self._waiting[key] = _Waiting(writes, begin, self._record(key), due, within(FORGOTTEN_S))
-        while not self._waits(oldest := next(iter(self._waiting)), self._waiting[oldest]):
+        while (oldest := next(iter(self._waiting))) != key:
+            if self._waits(oldest, self._waiting[oldest]):
+                break
             del self._waiting[oldest]
 
     def ahead_of(self, begin: Timestamp, writes: Writes) -> Iterator[Writes]:
