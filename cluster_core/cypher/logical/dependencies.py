@@ -38,7 +38,9 @@ _CONTENT: Final[frozenset[_Resource]] = frozenset(
 _EXISTENCE: Final[_Resource] = ("existence", None)
 """Only ``DELETE`` writes it."""
 _EVERYTHING: Final[frozenset[_Resource]] = frozenset((*_CONTENT, _EXISTENCE, ("type", None)))
-_IGNORING_CONTENT: Final = frozenset(("coalesce", "elementid", "id", "type", "size"))
+_IGNORING_CONTENT: Final = frozenset(
+    ("coalesce", "collect", "count", "elementid", "endnode", "head", "id", "last", "length")
+) | {"nodes", "relationships", "size", "startnode", "type"}
 _CLAUSES_MAX: Final = 200
 """A longer subquery runs row by row, which keeps the analysis short."""
 
@@ -312,7 +314,7 @@ class Dependencies:
                 return self._properties(subject, None)
             case tree.HasLabels(_, labels):
                 return {("label", name) for name in labels.names("all") or (None,)}
-            case tree.HasDynamicLabels():
+            case tree.HasDynamicLabels() | tree.Call("labels"):
                 return {("label", None)}
             case tree.Call(name) if self._has_elements(part):
                 return {_EXISTENCE} if name in _IGNORING_CONTENT else set(_CONTENT)

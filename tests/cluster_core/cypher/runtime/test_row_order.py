@@ -40,6 +40,10 @@ CASES = {
         CALL (*) { WITH * WHERE op = 'close' SET h.v = 2 RETURN count(*) AS closed } FINISH""",
         [1, 0, 0],
     ),
+    "functions of elements": (
+        f"{EVENTS}{ON_OPEN}SET h.v = size(labels(head([h])))) {ON_CLOSE}SET h.v = 2)",
+        [1, 0, 0],
+    ),
     "labels": (
         f"""{EVENTS}{ON_OPEN}SET h:Open) {ON_CLOSE}REMOVE h:Open)
         WITH count(*) AS done MATCH (h:Open) SET h.v = 1""",
