@@ -119,6 +119,8 @@ class IndexLife(msgspec.Struct, frozen=True):
 
     database: str
     index: ArchivedIndex
+    declared: Timestamp
+    """0 if that was before the history begins."""
     since: Timestamp
     until: Timestamp | None
 

@@ -123,16 +123,22 @@ class BackupRepository:
                 return (await self._read(near)).chain(as_of, database)
         return (await self._read(folders)).chain(as_of, database)
 
-    async def newest(self, known: Manifest) -> Manifest:
-        """Return the newest readable backup of the cluster that has made ``known``."""
+    async def newest(self, known: Manifest) -> tuple[Manifest, bool]:
+        """Return the newest readable backup of the cluster that has made ``known``, and whether a
+        later one is damaged.
+        """
+        is_damaged = False
         for folder in sorted(await self._folders(known.span.cluster), key=time_of, reverse=True):
             if time_of(folder) <= known.span.upto:
                 break
-            with suppress(BackupDamaged):
+            try:
                 found = await self.manifest(folder)
+            except BackupDamaged:
+                is_damaged = True
+            else:
                 if found is not None and found.span.cluster == known.span.cluster:
-                    return found
-        return known
+                    return found, is_damaged
+        return known, is_damaged
 
     async def _folders(self, cluster: str | None) -> list[str]:
         return [

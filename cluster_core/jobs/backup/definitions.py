@@ -58,9 +58,9 @@ def _lives(catalog: Evaluation, name: str, read: journal.Journal) -> Iterator[In
                 declared[change.definition.id] = change.at
     ends += [(index, None) for index in catalog.definitions.values()]
     for index, until in ends:
-        since = _in_effect_since(index, declared.get(index.id, 0))
+        since = _in_effect_since(index, declared_at := declared.get(index.id, 0))
         if since is not None and (until is not None or since > read.since):
-            yield IndexLife(name, _archived(index), since, until)
+            yield IndexLife(name, _archived(index), declared_at, since, until)
 
 
 def _in_effect_since(index: IndexDefinition, declared: Timestamp) -> Timestamp | None:

@@ -8,9 +8,17 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.credentials import BUILT_IN_ROLES, HOME_DATABASE, Credentials, Grant
+from cluster_core.catalog.credentials import (
+    BUILT_IN_ROLES,
+    HOME_DATABASE,
+    ApiKey,
+    Credentials,
+    Grant,
+    User,
+)
 from cluster_core.common import levels
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.security.principals import ALL_DATABASES
@@ -24,7 +32,9 @@ from cluster_core.jobs.ingest.point_in_time import Revoked
 __all__ = [
     "bounded",
     "of_administrators",
+    "of_building",
     "of_credentials",
+    "of_damage",
     "of_indexes",
     "of_level",
     "of_revocations",
@@ -53,15 +63,13 @@ def of_indexes(
     before: Iterable[IndexDefinition], after: Iterable[IndexDefinition], database: str, span: Span
 ) -> Iterator[RestoreNote]:
     """List how the indexes at the end of ``span`` differ, as restored into ``database``."""
-
-    def fact(definition: IndexDefinition) -> _Fact:
-        index = Index.of(definition)
-        kind = "constraint" if index.is_constraint else "index"
-        add, remove = create_statement(index), f"DROP {kind.upper()} {quoted(index.name)}"
-        subject = f"the {kind} {index.name} of the database {database}"
-        return _Fact(subject, _cypher(add, database), _cypher(remove, database))
-
+    fact = partial(_index_fact, database)
     return _differences(map(fact, before), map(fact, after), span)
+
+
+def of_building(constraints: Iterable[IndexDefinition], database: str) -> Iterator[RestoreNote]:
+    for fact in map(partial(_index_fact, database), constraints):
+        yield RestoreNote(f"{fact.subject} was still being built, and is not restored", fact.add)
 
 
 def of_credentials(before: Credentials, after: Credentials, span: Span) -> Iterator[RestoreNote]:
@@ -76,18 +84,30 @@ def of_credentials(before: Credentials, after: Credentials, span: Span) -> Itera
 
 def of_revocations(revoked: Revoked, newest: Credentials) -> Iterator[RestoreNote]:
     """List the credentials that were revoked later, and the privileges that are back."""
+    limits = {it.key.id: it.databases for it in revoked.credentials.accounts.limited_keys}
     for key in revoked.keys:
-        yield RestoreNote(f"the API key {key.id} {key.name} was revoked later, and has expired")
+        fact = _key_fact(key, limits.get(key.id, ()))
+        yield RestoreNote(f"{fact.subject} was revoked later, and has expired", fact.add)
+    kept = set(_privileges(newest, newest.accounts.users))
+    names = {user.name for user in newest.accounts.users}
+    users = [user for user in revoked.credentials.accounts.users if user.name in names]
+    for fact in _privileges(revoked.credentials, users):
+        if fact not in kept:
+            yield RestoreNote(f"{fact.subject} was revoked later, and is back", fact.remove)
     for user in revoked.with_later_password:
         message = f"the user {user.name} has a password that was set later"
         yield RestoreNote(message, _set_password(user.name))
     for user in revoked.suspended:
-        message = f"the user {user.name} was dropped or suspended later, and is suspended"
+        what = "replaced or suspended" if user.name in names else "dropped"
+        message = f"the user {user.name} was {what} later, and is suspended"
         yield RestoreNote(message, _cypher(f"ALTER USER {quoted(user.name)} SET STATUS ACTIVE"))
-    kept = set(_privileges(newest))
-    for fact in _privileges(revoked.credentials):
-        if fact not in kept:
-            yield RestoreNote(f"{fact.subject} was revoked later, and is back", fact.remove)
+
+
+def of_damage(readable: Span) -> RestoreNote:
+    time = rfc3339(readable.upto)
+    return RestoreNote(
+        f"a backup after {time} is damaged, so what was revoked since is valid again"
+    )
 
 
 def of_administrators(kept: Credentials) -> Iterator[RestoreNote]:
@@ -130,13 +150,25 @@ def _during(span: Span) -> str:
     return f"between {rfc3339(span.after or 0)} and {rfc3339(span.upto)}; if that was too late"
 
 
+def _index_fact(database: str, definition: IndexDefinition) -> _Fact:
+    index = Index.of(definition)
+    kind = "constraint" if index.is_constraint else "index"
+    add, remove = create_statement(index), f"DROP {kind.upper()} {quoted(index.name)}"
+    subject = f"the {kind} {index.name} of the database {database}"
+    return _Fact(subject, _cypher(add, database), _cypher(remove, database))
+
+
+def _key_fact(key: ApiKey, databases: Iterable[str]) -> _Fact:
+    options = [f"--role={key.role}", *(f"--database={name}" for name in databases)]
+    add = shlex.join(["kotoba", "keys", "create", *options, "--", key.name])
+    return _Fact(f"the API key {key.id} {key.name}", add, f"kotoba keys revoke {key.id}")
+
+
 def _facts(credentials: Credentials) -> Iterator[_Fact]:
     accounts = credentials.accounts
     scoped = [(key, ()) for key in credentials.keys]
     for key, databases in (*scoped, *((it.key, it.databases) for it in accounts.limited_keys)):
-        options = [f"--role={key.role}", *(f"--database={name}" for name in databases)]
-        add = shlex.join(["kotoba", "keys", "create", *options, "--", key.name])
-        yield _Fact(f"the API key {key.id} {key.name}", add, f"kotoba keys revoke {key.id}")
+        yield _key_fact(key, databases)
     for role in accounts.roles:
         if role.name not in BUILT_IN_ROLES:
             name = quoted(role.name)
@@ -150,15 +182,15 @@ def _facts(credentials: Credentials) -> Iterator[_Fact]:
         if user.home is not None:
             add = f"ALTER {name} SET HOME DATABASE {quoted(user.home)}"
             yield _fact(f"the home of {subject}", add, f"ALTER {name} REMOVE HOME DATABASE")
-    yield from _privileges(credentials, of_suspended=True)
+    yield from _privileges(credentials, accounts.users)
 
 
-def _privileges(credentials: Credentials, *, of_suspended: bool = False) -> Iterator[_Fact]:
+def _privileges(credentials: Credentials, users: Iterable[User]) -> Iterator[_Fact]:
     for role in credentials.accounts.roles_by_name().values():
         for what in map(_privilege, role.grants):
             yield _granted(f"{what} of the role {role.name}", what, role.name)
-    for user in credentials.accounts.users:
-        for name in user.roles if of_suspended or not user.is_suspended else ():
+    for user in users:
+        for name in user.roles:
             subject = f"the role {name} of the user {user.name}"
             yield _granted(subject, f"ROLE {quoted(name)}", user.name)
 
@@ -186,4 +218,6 @@ def _set_password(user: str) -> str:
 
 def _cypher(statement: str, database: str = "") -> str:
     options = ("--database", database) if database else ()
-    return shlex.join(["kotoba", *options, "cypher", statement])
+    needs_password = statement.endswith(" $password")
+    command = shlex.join(["kotoba", *options, "cypher", statement])
+    return command + ' --param password="$PASSWORD"' * needs_password

@@ -34,6 +34,7 @@ from cluster_core.jobs.archive.targets import Targets, canonical
 from cluster_core.jobs.ingest import notes
 from cluster_core.jobs.ingest.job import IngestJob, OtherDatabases, encode_job
 from cluster_core.jobs.ingest.point_in_time import (
+    building_at,
     credentials_at,
     history_at,
     indexes_at,
@@ -125,17 +126,21 @@ class RestorePlanner:
     async def _credentials_of(
         self, request: RestoreRequest, chain: Chain
     ) -> tuple[Credentials, list[RestoreNote]]:
-        """Later administrators are added if the cluster would otherwise stay open."""
+        """An open cluster also gets the later administrators, if they have replaced all others."""
         last = chain.backups[-1]
-        latest = await BackupRepository(self._targets.open(request.target)).newest(last)
+        latest, is_damaged = await BackupRepository(self._targets.open(request.target)).newest(last)
         newest = credentials_at(latest, TIMESTAMP_MAX)
         result = revoked(credentials_at(last, chain.as_of), newest, chain.as_of)
         credentials, remarks = result.credentials, list(notes.of_revocations(result, newest))
         if enclosing := _enclosing(chain):
             before, after = (credentials_at(backup, backup.span.upto) for backup in enclosing)
             remarks += notes.of_credentials(before, after, last.span)
-        if self._is_open() and not credentials.has_administrator:
-            credentials = credentials.overlaid(administrators := newest.administrators())
+        if is_damaged:
+            remarks.insert(0, notes.of_damage(latest.span))
+        administrators = newest.administrators()
+        remaining = {*credentials.administrators().labels()} & {*administrators.labels()}
+        if self._is_open() and not remaining:
+            credentials = credentials.overlaid(administrators)
             remarks[:0] = notes.of_administrators(administrators)
         return credentials, remarks
 
@@ -305,7 +310,7 @@ def _has_credentials(backup: Manifest) -> bool:
 def _schema_notes(chain: Chain, name: str) -> list[RestoreNote]:
     """``chain`` has the parts of one database, which is restored as ``name``."""
     if (enclosing := _enclosing(chain)) is None:
-        return []
+        return list(notes.of_building(building_at(chain.backups[-1], chain.as_of), name))
     before, after = (indexes_at(part, part.span.upto) for part in enclosing)
     return list(notes.of_indexes(before, after, name, enclosing[1].span))
 

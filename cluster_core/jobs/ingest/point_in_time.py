@@ -20,7 +20,15 @@ from cluster_core.common.types import Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, History, Manifest
 
-__all__ = ["Revoked", "credentials_at", "history_at", "indexes_at", "level_at", "revoked"]
+__all__ = [
+    "Revoked",
+    "building_at",
+    "credentials_at",
+    "history_at",
+    "indexes_at",
+    "level_at",
+    "revoked",
+]
 
 
 def history_at(backup: Manifest, moment: Timestamp) -> History | None:
@@ -37,6 +45,13 @@ def indexes_at(part: Manifest, moment: Timestamp) -> tuple[IndexDefinition, ...]
         indexes = [index for index in indexes if index not in changed]
         indexes += [life.index for life in lives if life.includes(moment)]
     return tuple(map(_definition, indexes))
+
+
+def building_at(part: Manifest, moment: Timestamp) -> list[IndexDefinition]:
+    """Return the constraints that were declared by then, but became ready only later."""
+    history = history_at(part, moment)
+    lives = (it for it in history.indexes if it.database == part.database) if history else ()
+    return [_definition(life.index) for life in lives if life.declared <= moment < life.since]
 
 
 def credentials_at(backup: Manifest, moment: Timestamp) -> Credentials:

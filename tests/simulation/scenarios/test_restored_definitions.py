@@ -77,9 +77,10 @@ async def restored(site, **how):
 
 async def run_commands(site, notes):
     for note in notes:
-        *options, verb, statement = shlex.split(note.command)[1:]
-        assert verb == "cypher"
-        await site.execute(options[1] if options else "neo4j", statement, password=PASSWORD)
+        words = shlex.split(note.command.replace("$PASSWORD", PASSWORD))
+        at = words.index("cypher")
+        parameters = dict(word.split("=") for word in words[at + 3 :])
+        await site.execute(words[2] if at > 1 else "neo4j", words[at + 1], **parameters)
 
 
 def manifests(site):
@@ -99,9 +100,9 @@ def test_a_restore_has_the_definitions_of_its_moment_and_suspends_a_dropped_user
         assert await execute(site, SCHEMA, "copy") == expected[:2]
         site, notes = await restored(site, as_of=at, with_keys=True)
         assert await world.nodes[0].ask(lambda it: it.log_in("app", PASSWORD)) is None
-        assert "the user app was dropped or suspended later" in notes[0].message
-        assert [note.command.split()[2] for note in notes[1:]] == ["'REVOKE"] * 5
-        await run_commands(site, notes[:1])
+        assert [note.command.split()[2] for note in notes[:-1]] == ["'REVOKE"] * 5
+        assert "the user app was dropped later" in notes[-1].message
+        await run_commands(site, notes[-1:])
         assert await execute(site, SCHEMA + ACCOUNTS) == expected
 
     run(scenario)
@@ -151,6 +152,43 @@ def test_revocations_count_up_to_the_newest_backup_and_leave_an_administrator():
         assert logins == [False, True, False]
         assert "new is a later administrator" in notes[0].message
         assert "old was revoked later" in notes[1].message
+        assert "the role reader of the user bob was revoked" in notes[2].message
+        assert "bob was replaced or suspended later" in notes[-1].message
+
+    run(scenario)
+
+
+def test_a_demoted_administrator_can_be_demoted_again_and_damage_is_reported():
+    async def scenario(world):
+        site = await Site(world).start()
+        await execute(site, BEFORE[:1])
+        at = parse_timestamp((await site.back_up()).upto)
+        await execute(site, [*MISTAKE[-2:], "REVOKE ROLE admin FROM root"])
+        await site.back_up()
+        expected = await execute(site, ACCOUNTS)
+        await site.back_up()
+        site.target.content[max(manifests(site))] = b"{"
+        site, notes = await restored(site, as_of=at, with_keys=True)
+        assert "is damaged" in notes[1].message
+        await run_commands(site, notes[2:])
+        assert await execute(site, ACCOUNTS) == expected
+
+    run(scenario)
+
+
+def test_a_constraint_that_was_being_built_is_left_to_the_operator():
+    async def scenario(world):
+        site = await Site(world).start()
+        await site.back_up()
+        await world.nodes[0].ask(lambda it: it.declare_index("Person", "email", unique=True))
+        at = await moment(site)
+        await execute(site, ["CALL db.awaitIndexes()"])
+        expected = await execute(site, SCHEMA)
+        await site.back_up()
+        site, notes = await restored(site, as_of=at)
+        assert await execute(site, SCHEMA) == [[], []]
+        await run_commands(site, notes)
+        assert await execute(site, SCHEMA) == expected
 
     run(scenario)
 
