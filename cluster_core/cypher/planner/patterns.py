@@ -119,10 +119,7 @@ class GraphPlanner:
         share = (
             1.0 if wanted is None or not moves else wanted * builder.rows / max(moves[-1].rows, 1)
         )
-        share = min(max(share, 0.01), 1.0)
-        builder.statement.spared_cost += (1 - share) * sum(it.cost for it in moves)
-        builder.statement.cost += share * sum(it.cost for it in moves if it.is_point_read)
-        builder.statement.count_scan(share * sum(it.cost for it in moves if not it.is_point_read))
+        builder.statement.count_moves(moves, min(max(share, 0.01), 1.0))
         self._settle(builder.rows)
         for index, move in enumerate(moves):
             self._deduplicate(moves[index:])

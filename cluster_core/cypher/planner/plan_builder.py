@@ -13,7 +13,9 @@ from cluster_core.cypher.logical.demand import Demand
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.parser.expressions import Expression
+from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import Estimates
+from cluster_core.cypher.planner.optimizer import Move
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.deduplication import Deduplicate
@@ -64,6 +66,8 @@ class Statement:
     """The part of ``cost`` that is expected on average, without lookups by key or by CID."""
     spared_cost: float = 0.0
     """The further cost if a ``LIMIT`` is never reached."""
+    moves: list[Move] = field(default_factory=list)
+    """Those of all patterns that have been planned."""
     hops: int = 0
     priced_subqueries: int = 0
     priced_alternatives: int = 0
@@ -82,6 +86,26 @@ class Statement:
     def is_cached(self) -> bool:
         """The plan reads the column cache."""
         return self.estimates.is_cached
+
+    def count_moves(self, moves: list[Move], share: float) -> None:
+        """Add a pattern, of whose matches a ``LIMIT`` is expected to need only a ``share``."""
+        self.moves += moves
+        self.spared_cost += (1 - share) * sum(move.cost for move in moves)
+        self.cost += share * sum(move.cost for move in moves if move.is_point_read)
+        self.count_scan(share * sum(move.cost for move in moves if not move.is_point_read))
+
+    def combined_elements(self) -> float | None:
+        """Estimate the elements that the patterns so far can match, if those list combinations of
+        them: paths of variable length, or a Cartesian product."""
+        elements, combines = 0.0, False
+        for place, move in enumerate(self.moves):
+            if (link := move.what.link) is not None:
+                elements += self.estimates.relationships(link)
+                combines |= link.length is not None and not link.shortest
+            if isinstance(move.what, Find) and not move.is_point_read:
+                elements += 0 if link else self.estimates.count("nodes", move.what.labels)
+                combines |= place > 0 and move.what.how == "scan" and move.rows > 1
+        return elements if combines else None
 
     def count_scan(self, cost: float) -> None:
         self.cost += cost

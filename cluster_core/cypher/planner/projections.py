@@ -196,6 +196,7 @@ def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> Non
             segment_slot=projection.segment,
             is_input_listed=bool(projection.aggregates),
             is_first=projection.is_first_page,
+            combined_elements=builder.statement.combined_elements(),
         )
         names = ", ".join(map(formatter.name, projection.ties))
         builder.add("Page", " ".join([names, *words]), page)

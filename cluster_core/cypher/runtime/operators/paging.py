@@ -11,6 +11,10 @@ A first page, which may be just a ``LIMIT``, must stop early, and so gives up mu
 
 On the column cache that is after about 500 surplus matches for each row of the limit, up to 25,000
 and 40 for each row. On the store it is after a seventh of that.
+
+Paths and Cartesian products can have astronomically many matches in a small graph. Their later
+pages give up after about 10,000 surplus matches, plus five for each element that they combine.
+That still orders the paths of a hierarchy or a hub, which has one for each of its elements.
 """
 
 from __future__ import annotations
@@ -40,6 +44,9 @@ SURPLUS_WORK_MAX: Final = 5_000_000
 FIRST_SURPLUS_WORK_MAX: Final = 100_000
 _FIRST_SURPLUS_WORK_PER_ROW: Final = 2_000
 """The same for a first page: in all, and for each row of its limit."""
+_COMBINING_WORK: Final = 200_000
+_COMBINING_WORK_PER_ELEMENT: Final = 100
+"""The same for combinations: at least, and for each element or row up to the end of the page."""
 _STEP_WORK_FACTOR: Final = 4
 """The executor counts the passing of rows, but not the work of reading them."""
 _OBJECT_ROW_WORK: Final = 20
@@ -99,6 +106,8 @@ class Page(Sort):
     is_input_listed: bool
     """The input is in memory already, as groups are."""
     is_first: bool
+    combined_elements: float | None
+    """The estimated number of elements, if the input lists their combinations."""
     work_max: int = 0
     surplus_work: float = 0
     scanned_max: int = 0
@@ -138,10 +147,18 @@ class Page(Sort):
         self.is_unsorted, self.satisfied = True, self.has_enough
         self.run.has_unstable_page = True
 
+    def _work_max(self, end: int | None) -> int:
+        if self.is_first:
+            return _first_work_max(end)
+        if end is None or self.combined_elements is None:
+            return SURPLUS_WORK_MAX
+        scaled = _COMBINING_WORK + _COMBINING_WORK_PER_ELEMENT * (self.combined_elements + end)
+        return int(min(scaled, SURPLUS_WORK_MAX))
+
     async def _in_segments(self, batch: Batch) -> Batches:
         if self.bounds is None:
             self.bounds = await bounds_of(self, self.skip, self.limit)
-            self.work_max = _first_work_max(self.bounds[1]) if self.is_first else SURPLUS_WORK_MAX
+            self.work_max = self._work_max(self.bounds[1])
         segment = None if self.segment_slot is None else batch.first(self.segment_slot)
         if segment != self.segment:
             async with aclosing(self._end_segment()) as outputs:

@@ -259,6 +259,36 @@ async def test_a_page_of_distinct_rows_stops_before_a_limit(limits, key):
         assert (len(result.rows), list(result.notifications)) == (3, [UNSTABLE_PAGE])
 
 
+@pytest.mark.parametrize("storage", STORAGES)
+async def test_a_page_gives_up_early_on_combinations_but_not_on_a_hub(
+    storage, patient_statements, monkeypatch
+):
+    def counting(page, batch, end):
+        nonlocal matches
+        matches += len(batch)
+        count(page, batch, end)
+
+    matches, count = 0, paging.Page._count
+    monkeypatch.setattr(paging.Page, "_count", counting)
+    monkeypatch.setattr(paging, "_COMBINING_WORK", 1_000)
+    async with single_node(replace(CONFIG, storage=STORAGES[storage])) as node:
+        await rows_of(node, "UNWIND range(1, 9) AS k CREATE (:K {k: k})")
+        await rows_of(node, "MATCH (a:K), (b:K) WHERE a.k < b.k CREATE (a)-[:KNOWS]->(b)")
+        await rows_of(node, "CREATE (h:Hub) FOREACH (i IN range(1, 200) | CREATE (h)-[:R]->(:N))")
+        await resample(node)
+        for match, matches_max in (
+            ("p = (:K {k: 1})-[:KNOWS*..12]-(:K {k: 2}) RETURN length(p)", 3_000),
+            ("(a:N), (b:N), (c:N), (d:N) RETURN a, b, c, d", 600_000),
+        ):
+            matches = 0
+            result = await node.execute_cypher(f"MATCH {match} SKIP 0 LIMIT 3")
+            assert (len(result.rows), list(result.notifications)) == (3, [UNSTABLE_PAGE]), match
+            assert matches < matches_max, match
+        for match in "(:Hub)-[:R*]->(n)", "(:Hub)-->(n) UNWIND range(1, 20) AS i":
+            result = await node.execute_cypher(f"MATCH {match} RETURN n SKIP 0 LIMIT 3")
+            assert (len(result.rows), result.notifications) == (3, ()), match
+
+
 async def test_lookups_subqueries_and_writes_keep_a_plain_limit():
     async with single_node(CONFIG) as node:
         await rows_of(node, "CREATE CONSTRAINT FOR (n:N) REQUIRE n.i IS UNIQUE")
