@@ -213,6 +213,10 @@ class CredentialTable:
         feature = "a user, a role or a key that is limited to databases"
         versions.require_version(self._cluster_version(), versions.ACCOUNTS, feature)
 
+    @property
+    def keeps_uids(self) -> bool:
+        return self._cluster_version() >= versions.USER_UIDS
+
     async def change_accounts(
         self, change: Callable[[Credentials], Accounts], deadline: float
     ) -> bool:

@@ -91,6 +91,8 @@ class User(msgspec.Struct, array_like=True, frozen=True):
     must_change_password: bool = False
     is_suspended: bool = False
     home: Annotated[str, Meta(pattern=DATABASE_PATTERN)] | None = None
+    uid: Annotated[str, Meta(max_length=128)] = ""
+    """See :attr:`Principal.uid`. If it is empty, that is ``user:<name>``."""
 
 
 class Grant(msgspec.Struct, array_like=True, frozen=True, order=True):

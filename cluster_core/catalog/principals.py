@@ -94,6 +94,7 @@ class Principals:
             home=user.home,
             must_change_password=user.must_change_password,
             password_id=user.password.salt,
+            uid=user.uid or USER_PREFIX + user.name,
         )
 
 

@@ -14,6 +14,7 @@ import logging
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from hashlib import sha256
 from typing import Final
 
 from msgspec import UNSET, UnsetType
@@ -46,7 +47,12 @@ from cluster_core.common.security.passwords import (
     PasswordHash,
     require_valid_password,
 )
-from cluster_core.common.security.principals import ALL_DATABASES, UNRESTRICTED, Privilege
+from cluster_core.common.security.principals import (
+    ALL_DATABASES,
+    UNRESTRICTED,
+    USER_PREFIX,
+    Privilege,
+)
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, TooLarge
 
 __all__ = [
@@ -151,7 +157,8 @@ class Users:
         _require_user_name(name)
         home = None if home is None else _database_name(home)
         hashed = await self._hash(password, client)
-        user = User(name, hashed, (), must_change_password, is_suspended, home)
+        uid = USER_PREFIX + ":" + sha256(hashed.salt).hexdigest()[:32]  # no name has a colon
+        user = User(name, hashed, (), must_change_password, is_suspended, home, self._kept(uid))
         is_first = False
 
         def create(draft: _Draft) -> None:
@@ -246,7 +253,9 @@ class Users:
         def rename(draft: _Draft) -> None:
             nonlocal renamed
             if name in draft.users or not if_exists:
-                renamed = replace(draft.user(name), name=new_name)
+                user = draft.user(name)
+                uid = user.uid or self._kept(USER_PREFIX + name)
+                renamed = replace(user, name=new_name, uid=uid)
                 draft.add_user(renamed)
                 del draft.users[name]
 
@@ -390,6 +399,9 @@ class Users:
         self._table.require_accounts()
         salt = self._random.randbytes(SALT_BYTES)
         return await self._hasher.hash(password, salt, self._cost, source_of(_host_of(client)))
+
+    def _kept(self, uid: str) -> str:
+        return uid if self._table.keeps_uids else ""
 
     def _continue_as(self, client: ClientInfo, name: str, password: PasswordHash) -> None:
         principal = self._table.principals(may_be_old=True).of_user(name)

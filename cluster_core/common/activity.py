@@ -35,7 +35,7 @@ class ClientInfo:
     username: str = ""
     key_id: str = ""
     is_admin: bool = True
-    """An admin may see and terminate all transactions; others only those of their ``key_id``."""
+    """An admin may see and terminate all transactions; others only those of their :attr:`owner`."""
     protocol: str = "embedded"
     address: tuple[str, int] | None = None
     connection_id: str = ""
@@ -53,6 +53,11 @@ class ClientInfo:
     """Set for a Bolt client. It takes the driver's routing context and the name of a database."""
     on_lock_wait: Callable[[bool], object] | None = None
     """Called with True before its statement may wait for locks, and with False afterwards."""
+
+    @property
+    def owner(self) -> str:
+        """The user or API key that its transactions and its statement statistics belong to."""
+        return self.principal.uid or self.key_id
 
     def leave(self) -> None:
         """Stop this client's auto-commit statement. A commit that has begun is not interrupted."""

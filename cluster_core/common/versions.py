@@ -16,6 +16,9 @@ CLAIMS: Final = 11
 CATALOG_JOURNAL: Final = 11
 """Every meta leader records changes of definitions for backups (``catalog/journal.py``)."""
 
+USER_UIDS: Final = 11
+"""``User.uid``, which an older server would drop."""
+
 COMPATIBILITY_LEVELS: Final = 10
 """The member list records a compatibility level, which an older leader would drop."""
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 import httpx
 import pytest
 
+from cluster_core.common import versions
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.hlc import first_of_ms, format_timestamp
 from kotoba_server.gateway.access import digest_of
@@ -169,6 +170,46 @@ async def test_a_database_inherits_no_grant_or_key_of_a_dropped_namesake(stateme
         assert {graph for (graph,) in shown.rows} == {"stock"}
         keys = (await shop.http.get("/v1/keys", headers=ROOT)).json()["keys"]
         assert [key["databases"] for key in keys] == [None, ["stock"]]
+
+
+async def belongings(shop, auth) -> tuple[int, int, str]:
+    """Return a user's calls of one statement, its named graphs, and what a repeated write made."""
+    calls = "CALL kotoba.statements() YIELD statement AS s WHERE s CONTAINS 'project' RETURN s"
+    counts = [await shop.post(text, auth) for text in (calls, "CALL gds.graph.list()")]
+    written = await shop.http.post(
+        "/v1/databases/shop/cypher",
+        json={"statement": "CREATE (n:N) RETURN elementId(n)"},
+        headers={"Idempotency-Key": "once"},
+        auth=auth,
+    )
+    statements, graphs = (len(response.json()["rows"]) for response in counts)
+    return statements, graphs, written.json()["rows"][0][0]
+
+
+@pytest.mark.parametrize("is_from_older_release", [False, True])
+@pytest.mark.parametrize("removal", ["DROP USER ada", "RENAME USER ada TO eve", None])
+async def test_a_user_inherits_nothing_of_a_namesake(removal, is_from_older_release, monkeypatch):
+    create, *_, grant = ADA_AND_HER_GRANTS
+    monkeypatch.setattr(versions, "USER_UIDS", versions.USER_UIDS + 100 * is_from_older_release)
+    limits = replace(CONFIG.limits, key_idempotency_max=3)
+    async with open_shop(replace(CONFIG, limits=limits)) as shop:
+        monkeypatch.undo()
+        await shop.post("CALL gds.graph.project('g', '*', '*')")
+        own = await belongings(shop, ADA)
+        assert own[:2] == (1, 1)
+        await shop.cluster.execute_cypher(
+            "ALTER USER ada SET PASSWORD 'changed-password' CHANGE NOT REQUIRED"
+        )
+        assert await belongings(shop, ("ada", "changed-password")) == own
+
+        replacing = create.replace("CREATE", "CREATE OR REPLACE")
+        for statement in (removal, create, grant) if removal else (replacing, grant):
+            await shop.cluster.execute_cypher(statement)
+        for _ in range(2):  # the second would exceed the former user's rate limit
+            statements, graphs, written = await belongings(shop, ADA)
+            assert (statements, graphs, written == own[2]) == (0, 0, False)
+        if removal and "RENAME" in removal:
+            assert await belongings(shop, ("eve", "changed-password")) == own
 
 
 async def test_a_feed_does_not_resume_in_a_later_database_of_the_same_name():

@@ -48,8 +48,8 @@ class OpenTransactions:
         live = {key: entry for key, entry in self._entries.items() if entry.transaction.is_open}
         if len(self._entries) - len(live) > limits.open_transactions_max:
             self._entries = live
-        own = sum(entry.client.key_id == client.key_id for entry in live.values())
-        if client.key_id and own >= limits.key_reads_max:
+        own = sum(entry.client.owner == client.owner for entry in live.values())
+        if client.owner and own >= limits.key_reads_max:
             detail = f"This API key or user already has {own} open transactions (key_reads_max)"
             raise RateLimited(detail)
         client.wants_notifications = True
@@ -96,4 +96,4 @@ class OpenTransactions:
 
 def _owner(client: ClientInfo) -> tuple[str, bytes]:
     """A user loses its transactions with its password, also to a successor of the same name."""
-    return client.key_id, client.principal.password_id
+    return client.owner, client.principal.password_id

@@ -43,11 +43,13 @@ class Principal:
     """If true, the principal has no privileges and is no admin."""
     password_id: bytes = field(default=b"", repr=False)
     """Differs for each password that a user has had, so that a login ends with its password."""
+    uid: str = ""
+    """Identifies a user as an owner. It survives renaming, and no later user of the name has it."""
 
     @property
     def idempotency_scope(self) -> str:
         """A key's name, so that a retry survives key rotation. No such name has a user's colon."""
-        return self.id if self.is_user else self.name
+        return (self.uid or self.id) if self.is_user else self.name
 
     def may(self, privilege: Privilege, database: str) -> bool:
         """Return True if the principal has ``privilege`` on ``database``, a lower-case name."""

@@ -19,9 +19,9 @@ from typing import Annotated, Final, Literal, TypeVar
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts
+from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, User
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.journal import CredentialsChanged, LevelRaised
 from cluster_core.common import levels
@@ -230,6 +230,8 @@ class _ExtendedFile(_JobFile, kw_only=True):
     level_sha256: str | UnsetType = UNSET
     history: History | UnsetType = UNSET
     history_sha256: str | UnsetType = UNSET
+    uids_sha256: str | UnsetType = UNSET
+    """They also ignore ``User.uid``, which the other hashes therefore omit."""
 
 
 class _ManifestFile(_ExtendedFile):
@@ -290,10 +292,9 @@ def encode_manifest(manifest: Manifest) -> bytes:
     )
     if manifest.accounts != NO_ACCOUNTS:
         backup.accounts = manifest.accounts
-        backup.accounts_sha256 = _seal_of_field(manifest.accounts)
-    return _written(
-        _extended(replace(backup, sha256=_seal(backup)), manifest.recorded_level, manifest.history)
-    )
+        backup.accounts_sha256 = _seal_of_field(_without_uids(manifest.accounts))
+    backup.sha256 = _seal(backup)
+    return _written(_extended(backup, manifest.recorded_level, manifest.history, manifest.accounts))
 
 
 def _encode_with_parts(manifest: Manifest) -> bytes:
@@ -315,24 +316,29 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
         FORMAT_WITH_PARTS, span.cluster, *_times(span), manifest.api_keys, manifest.accounts, parts
     )
     backup.sha256 = _seal_with_parts(backup)
-    return _written(_extended(backup, manifest.recorded_level, manifest.history))
+    return _written(_extended(backup, manifest.recorded_level, manifest.history, manifest.accounts))
 
 
 def _extended(
-    backup: _ExtendedFile, level: int = levels.UNRECORDED, history: History | None = None
+    backup: _ExtendedFile,
+    level: int = levels.UNRECORDED,
+    history: History | None = None,
+    accounts: Accounts = NO_ACCOUNTS,
 ) -> _ExtendedFile:
+    uids = {user.name: user.uid for user in accounts.users if user.uid}
     return replace(
         backup,
         level=level or UNSET,
         level_sha256=_seal_of_field(level or UNSET),
         history=history or UNSET,
         history_sha256=_seal_of_field(history or UNSET),
+        uids_sha256=_seal_of_field(uids or UNSET),
     )
 
 
-def _extensions_of(backup: _ExtendedFile) -> tuple[int, History | None]:
+def _extensions_of(backup: _ExtendedFile, accounts: Accounts) -> tuple[int, History | None]:
     level, history = backup.level or levels.UNRECORDED, backup.history or None
-    _require(_extended(backup, level, history) == backup, "its hash does not match")
+    _require(_extended(backup, level, history, accounts) == backup, "its hash does not match")
     return level, history
 
 
@@ -356,11 +362,12 @@ def decode_manifest(content: bytes) -> Manifest:
 
 
 def _decode_plain(backup: _ManifestFile) -> Manifest:
-    seals = _seal(backup), _seal_of_field(backup.accounts)
-    _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
     accounts = NO_ACCOUNTS if backup.accounts is UNSET else backup.accounts
+    sealed = UNSET if backup.accounts is UNSET else _without_uids(accounts)
+    seals = _seal(backup), _seal_of_field(sealed)
+    _require((backup.sha256, backup.accounts_sha256) == seals, "its hash does not match")
     part = _contents(backup.cluster, backup)
-    return combined(part.span, [part], backup.api_keys, accounts, *_extensions_of(backup))
+    return combined(part.span, [part], backup.api_keys, accounts, *_extensions_of(backup, accounts))
 
 
 def _decode_with_parts(backup: _FileWithParts) -> Manifest:
@@ -370,7 +377,8 @@ def _decode_with_parts(backup: _FileWithParts) -> Manifest:
         replace(_contents(backup.cluster, part), database=part.database) for part in backup.parts
     ]
     _require(all(_is_within(part.span, span) for part in parts), "it contradicts itself")
-    return combined(span, parts, backup.api_keys, backup.accounts, *_extensions_of(backup))
+    extensions = _extensions_of(backup, backup.accounts)
+    return combined(span, parts, backup.api_keys, backup.accounts, *extensions)
 
 
 def _contents(cluster: str, part: _ManifestFile | _Part) -> Manifest:
@@ -423,11 +431,17 @@ def _seal(backup: _ManifestFile) -> str:
 
 
 def _seal_with_parts(backup: _FileWithParts) -> str:
-    sealed = _extended(replace(backup, sha256=""))
+    sealed = _extended(replace(backup, sha256="", accounts=_without_uids(backup.accounts)))
     return digest_of(msgspec.json.encode(sealed)).hex()
 
 
-def _seal_of_field(value: Accounts | History | int | UnsetType) -> str | UnsetType:
+def _without_uids(accounts: Accounts) -> Accounts:
+    """Return a value that is encoded as earlier releases encode these accounts."""
+    width = User.__struct_fields__.index("uid")
+    return replace(accounts, users=tuple(astuple(user)[:width] for user in accounts.users))
+
+
+def _seal_of_field(value: object) -> str | UnsetType:
     return UNSET if value is UNSET else digest_of(msgspec.json.encode(value)).hex()
 
 

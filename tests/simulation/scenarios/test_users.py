@@ -10,6 +10,7 @@ import pytest
 from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.logins import Logins
 from cluster_core.catalog.users import Users
+from cluster_core.common.activity import ClientInfo
 from cluster_core.errors import Unavailable
 from tests.simulation.harness.world import World, play
 from tests.simulation.mutants.hunt import Everywhere, Mutant, hunt
@@ -27,6 +28,28 @@ def test_founders_agree_on_the_first_user() -> None:
         for node in world.nodes:
             assert node.cluster.authenticate_key(None) is None
             assert (await users.log_in(node, "root")).is_admin
+
+    play(0, scenario, config=users.FOUNDED)
+
+
+def test_no_server_shows_a_user_the_statistics_of_a_dropped_namesake() -> None:
+    async def run(node, text):
+        principal = await users.log_in(node, "ada")
+        client = ClientInfo("ada", principal.id, is_admin=False, principal=principal)
+        return (await node.ask(lambda cluster: cluster.execute_cypher(text, client=client))).rows
+
+    async def scenario(world: World) -> None:
+        await settle(world)
+        first = world.nodes[0]
+        for _ in range(2):
+            await users.create(first, "ada", "reader")
+            await asyncio.sleep(1)
+            for node in world.nodes:
+                await run(node, "RETURN 1")
+            assert await run(first, "CALL kotoba.statements() YIELD calls RETURN max(calls)") == [
+                [3]
+            ]
+            await users.administer(first, Users.drop_user, "ada")
 
     play(0, scenario, config=users.FOUNDED)
 

@@ -26,10 +26,10 @@ class RateLimits:
         self._usages: dict[str, KeyUsage] = {}
 
     def usage_of(self, identity: Principal) -> KeyUsage:
-        usage = self._usages.get(identity.id)
+        usage = self._usages.get(owner := identity.uid or identity.id)
         if usage is None:
             limits = self._limits
-            usage = self._usages[identity.id] = KeyUsage(
+            usage = self._usages[owner] = KeyUsage(
                 requests=TokenBucket("key_requests_per_s_max", limits.key_requests_per_s_max, 1),
                 bytes=TokenBucket("key_bytes_per_s_max", limits.key_bytes_per_s_max, 1),
                 idempotency_records=TokenBucket(

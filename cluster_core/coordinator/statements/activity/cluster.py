@@ -46,7 +46,7 @@ ID_CHARACTERS_MAX: Final = 128
 class _ActivityRequest(msgspec.Struct, array_like=True, frozen=True):
     username: str
     key_id: str | None
-    """Restricts the request to the transactions of this API key."""
+    """Restricts the request to the transactions of this :attr:`ClientInfo.owner`."""
     ids: list[str] | None
 
 
@@ -124,7 +124,7 @@ class ClusterActivity:
         return [
             one
             for one in self.local.running.values()
-            if request.key_id in (None, one.client.key_id) and (ids is None or one.id in ids)
+            if request.key_id in (None, one.client.owner) and (ids is None or one.id in ids)
         ]
 
     async def _describe(self, request: _ActivityRequest) -> list[RunningTransaction]:
@@ -153,4 +153,4 @@ def _may_see(client: ClientInfo, transaction: str) -> bool:
 def _request(client: ClientInfo, ids: Sequence[str] | None) -> _ActivityRequest:
     if ids is not None:
         ids = [one for one in ids if len(one) <= ID_CHARACTERS_MAX and one.isascii()]
-    return _ActivityRequest(client.username, None if client.is_admin else client.key_id, ids)
+    return _ActivityRequest(client.username, None if client.is_admin else client.owner, ids)

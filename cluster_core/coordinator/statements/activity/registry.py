@@ -255,7 +255,7 @@ class Activity:
         """Add a run to the statement statistics."""
         if self.is_counted:
             self._registry.statements.record(
-                self.database, self.client.key_id, usage, elapsed_s, has_failed=has_failed
+                self.database, self.client.owner, usage, elapsed_s, has_failed=has_failed
             )
 
     def end(self) -> None:

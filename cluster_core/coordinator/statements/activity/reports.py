@@ -136,7 +136,7 @@ class StatementReports:
 
 
 def _selection(client: ClientInfo, database: str) -> _Selection:
-    return _Selection(database, None if client.is_admin else client.key_id)
+    return _Selection(database, None if client.is_admin else client.owner)
 
 
 def _ms(seconds: float) -> float:

@@ -103,6 +103,7 @@ class OpenTransaction:
         """
         self._slots = admission.transaction_slots(client, context.database)
         self._slots.acquire(Tenant(context.database, client.username))
+        self._user = client.principal.uid or client.username
         self._context = context
         self._admission = admission
         self._notifier = notifier
@@ -278,8 +279,7 @@ class OpenTransaction:
             return None
 
     def _is_contended(self, statement: Statement) -> bool:
-        user = self._activity.client.username
-        return self._context.contention.has(user, statement.program.fingerprint)
+        return self._context.contention.has(self._user, statement.program.fingerprint)
 
     def _may_speculate(self, statement: Statement, store: SnapshotStore) -> bool:
         return (
@@ -408,9 +408,7 @@ class OpenTransaction:
 
     async def _prepare_retry(self, error: BaseException) -> None:
         if isinstance(error, Conflict):
-            self._context.contention.note_conflict(
-                self._activity.client.username, self._fingerprints
-            )
+            self._context.contention.note_conflict(self._user, self._fingerprints)
             deadline = in_ms(self._context.limits.timeout_ms)
             await undo_additions(self._context.named_graphs, self._activity, deadline)
 

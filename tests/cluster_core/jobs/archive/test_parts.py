@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import json
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.catalog.credentials import Accounts, User
 from cluster_core.common import levels
+from cluster_core.common.security.passwords import PasswordHash
 from cluster_core.errors import BackupDamaged, NotFound
+from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.chains import chain_to, expired
 from cluster_core.jobs.archive.manifests import (
     ArchivedIndex,
@@ -54,6 +58,23 @@ def test_a_manifest_is_valid_without_its_level_as_earlier_releases_see_it(manife
     del fields["level"], fields["level_sha256"]
     earlier = decode_manifest(json.dumps(fields).encode())
     assert {part.level for part in (earlier, *earlier.contents)} == {implied}
+
+
+@pytest.mark.parametrize("manifest", [HISTORY[0], HISTORY[2]])
+def test_the_hashes_that_earlier_releases_check_omit_the_uids_of_users(manifest):
+    user = User("ada", PasswordHash(1, bytes(16), bytes(32)), uid="user::1")
+    content = encode_manifest(replace(manifest, accounts=Accounts((user,))))
+    assert decode_manifest(content).accounts.users == (user,)
+    with pytest.raises(BackupDamaged):
+        decode_manifest(content.replace(b"user::1", b"user::2"))
+
+    fields = json.loads(content)
+    del fields["uids_sha256"], fields["accounts"][0][0][6:]
+    is_plain = fields["format"] == 1
+    sealed = fields["accounts"] if is_plain else fields | {"sha256": ""}
+    seal = fields["accounts_sha256" if is_plain else "sha256"]
+    assert digest_of(msgspec.json.encode(sealed)).hex() == seal
+    assert decode_manifest(json.dumps(fields).encode()).accounts.users == (replace(user, uid=""),)
 
 
 def test_no_bit_flip_silently_changes_a_manifest_with_parts():
