@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import itertools
-import threading
-from collections import Counter
 from collections.abc import Iterator, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Final
 
 import neo4j
 from neo4j.exceptions import DriverError, Neo4jError
 
+from tests.process.clients import Clients
 from tests.process.list_append import MAYBE_COMMITTED, NOT_COMMITTED
 
 __all__ = ["BatchWrites"]
@@ -36,39 +34,25 @@ _COUNTS: Final = {
 """The count that each committed batch has in each of these."""
 
 
-class BatchWrites:
+class BatchWrites(Clients):
     """Runs a client at each of the Bolt ``addresses``."""
 
     def __init__(self, addresses: Mapping[str, str]) -> None:
+        super().__init__(addresses)
         self._addresses = addresses
         self._numbers = itertools.count(1)
         self._acknowledged: set[int] = set()
         self._updating: set[int] = set()
         """The acknowledged batches that have updated an earlier one."""
         self._refused: set[int] = set()
-        self._stop = threading.Event()
-        self._clients: list[Future[None]] = []
-        self._commits = Counter(dict.fromkeys(addresses, 0))
-
-    def commits(self) -> Counter[str]:
-        """Count the acknowledged batches of each server. Raises the error of a failed client."""
-        for client in self._clients:
-            if client.done():
-                client.result()
-        return self._commits.copy()
 
     @contextmanager
     def running(self) -> Iterator[None]:
         with self._session(min(self._addresses)) as session:
             for statement in _SCHEMA:
                 session.run(statement).consume()
-        with ThreadPoolExecutor(len(self._addresses)) as pool:
-            self._clients = [pool.submit(self._client, server) for server in self._addresses]
-            try:
-                yield
-            finally:
-                self._stop.set()
-        self.commits()
+        with self._running(self._client):
+            yield
 
     @contextmanager
     def _session(self, server: str) -> Iterator[neo4j.Session]:

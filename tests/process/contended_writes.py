@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import itertools
 import random
-import threading
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Final
 
 import neo4j
 from neo4j.exceptions import DriverError, IncompleteCommit, Neo4jError
 
+from tests.process.clients import Clients
 from tests.process.list_append import MAYBE_COMMITTED, NOT_COMMITTED
 
 __all__ = ["SLOTS", "ContendedWrites"]
@@ -41,7 +40,7 @@ _SETUP: Final = (
 _Write = Callable[[neo4j.Session, random.Random], None]
 
 
-class ContendedWrites:
+class ContendedWrites(Clients):
     """Runs clients of each kind at each of the Bolt ``addresses``, and checks the outcome."""
 
     def __init__(self, addresses: Mapping[str, str], seed: int) -> None:
@@ -55,9 +54,7 @@ class ContendedWrites:
             "update": self._update,
             "replace": self._replace,
         }
-        self._commits = Counter(dict.fromkeys(itertools.product(addresses, self._writes), 0))
-        self._clients: list[Future[None]] = []
-        self._stop = threading.Event()
+        super().__init__(itertools.product(addresses, self._writes))
         self._serials = itertools.count()
         self._values: list[int] = []
         """The results of the acknowledged increments."""
@@ -68,25 +65,13 @@ class ContendedWrites:
         """The serial number and the ends of each acknowledged relationship."""
         self._deleted: list[str] = []
 
-    def commits(self) -> Counter[tuple[str, str]]:
-        """Count the acknowledged writes by server and client. Raises a failed client's error."""
-        for client in self._clients:
-            if client.done():
-                client.result()
-        return self._commits.copy()
-
     @contextmanager
     def running(self) -> Iterator[None]:
         with self.session(min(self._addresses)) as session:
             for statement in _SETUP:
                 session.run(statement).consume()
-        with ThreadPoolExecutor(len(self._commits)) as pool:
-            self._clients = [pool.submit(self._client, *client) for client in self._commits]
-            try:
-                yield
-            finally:
-                self._stop.set()
-        self.commits()
+        with self._running(lambda client: self._client(*client)):
+            yield
 
     @contextmanager
     def session(self, server: str) -> Iterator[neo4j.Session]:
