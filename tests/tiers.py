@@ -48,7 +48,6 @@ FULL_TESTS: Final = (
     "tests/simulation/scenarios/test_broken_links.py::test_a_connected_majority",
     "tests/simulation/scenarios/test_cluster_simulation.py::test_a_cluster_without_faults",
     "tests/simulation/scenarios/test_cluster_simulation.py::test_the_same_seed_gives",
-    "tests/simulation/scenarios/test_costs.py",
     "tests/simulation/scenarios/test_edge_batches.py::test_stored_edges_match",
     "tests/simulation/scenarios/test_failover.py::test_each_group_holds_one_election_despite",
     "tests/simulation/scenarios/test_failover.py::test_slow_servers_cause_no_election",

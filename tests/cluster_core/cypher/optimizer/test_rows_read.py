@@ -9,7 +9,7 @@ from tests.cluster_core.cypher.optimizer.forms import DISGUISES, KEYED_STARTS, C
 from tests.cluster_core.cypher.optimizer.forum import on_forum, try_out
 from tests.cluster_core.cypher.town import steps_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.full]
+pytestmark = pytest.mark.slow
 
 COMMUNITIES = 4
 
