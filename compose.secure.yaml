@@ -23,7 +23,6 @@ x-environment: &environment
 services:
   certs:
     build: .
-    image: kotoba-db-cluster
     user: root  # nodes, which are not, cannot read the key of the authority
     network_mode: none
     working_dir: /tls
@@ -82,7 +81,6 @@ services:
   # Prometheus has a key of its own, which may read.
   metrics-key:
     build: .
-    image: kotoba-db-cluster
     profiles: [monitoring]
     user: root
     working_dir: /tls

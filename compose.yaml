@@ -8,8 +8,7 @@
 # To enable both, add compose.secure.yaml.
 
 x-node: &node
-  build: .
-  image: kotoba-db-cluster
+  build: .  # without an image name, which concurrent builds would compete for
   init: true  # lets a server stop even before it has installed its signal handlers
   restart: unless-stopped
   stop_grace_period: 45s  # for requests in flight; an idle server stops at once

@@ -1,7 +1,7 @@
 """Tests the Docker commands in docs/operate/docker.md: ``make test-containers``.
 
 The commands run in a copy of the repository under another project name, so the user's containers
-and volumes are not touched. The image ``kotoba-db-cluster`` is rebuilt, and the documented ports
+and volumes are not touched. The image ``kotoba-db-cluster`` is built too, and the documented ports
 must be free.
 """
 
@@ -45,14 +45,18 @@ WEIGHTS: Final = "MATCH (a:Stone)-[:ON]->(b) RETURN a.weight, b.weight"
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Copy the repository and build its image, because ``up`` would reuse an older one."""
+    """Copy the repository and build its images, because ``up`` would reuse older ones."""
     for question in (("docker", "version"), ("docker", "compose", "version")):
         asked = subprocess.run(["env", *question], capture_output=True, text=True, check=False)
         if asked.returncode != 0:
             missing("docker", asked.stderr)
     assert are_free(8080, 5), "something listens at one of the ports 8080 to 8084"
     folder = copy_of_the_project(tmp_path_factory.mktemp("containers") / "copy")
-    subprocess.run(["docker", "compose", "build", "node1"], cwd=folder, check=True)
+    subprocess.run(
+        ["docker", "compose", "--project-name", PROJECT, "--profile", "*", "build"],
+        cwd=folder,
+        check=True,
+    )
     return folder
 
 
