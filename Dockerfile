@@ -1,6 +1,6 @@
 # Image of one server. All settings are environment variables; see docs/configuration.md.
 
-FROM python:3.13-slim AS build
+FROM python:3.14-slim AS build
 WORKDIR /build
 RUN python3 -m venv --without-pip /opt/kotoba
 # Dependencies have their own layer, so a source change does not download them again.
@@ -16,7 +16,7 @@ COPY . .
 RUN PIP_CONSTRAINT=/build/constraints.txt PIP_BUILD_CONSTRAINT=/build/constraints.txt \
     pip --python /opt/kotoba install --no-cache-dir --no-deps .
 
-FROM python:3.13-slim
+FROM python:3.14-slim
 RUN groupadd --gid 1000 kotoba \
     && useradd --uid 1000 --gid 1000 --no-create-home --home-dir /data kotoba \
     && install --directory --owner=kotoba --group=kotoba /data
