@@ -39,16 +39,21 @@ SEEDS ?= 1000
 FIRST ?= 0
 COUNT ?= 5000
 SECONDS ?= 60
+BASE ?= HEAD
+PASSED := $(VENV)/passed
 
-.PHONY: help run docs reference demo test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
+.PHONY: help run docs reference demo check release test test-fast test-slow test-operations test-full test-all all-real-time all-virtual-time slow-real-time slow-virtual-time full-real-time full-virtual-time test-install test-containers test-newest-python explore lint sim sim-ci sim-mutants fuzz tck tck-all manual oracle soak bench bench-graph bench-cypher bench-bolt clients dashboard screenshots clean
 
 help:
 	@echo "make run              start three servers with a dashboard, until Ctrl-C"
 	@echo "make demo             start three servers, load a graph, kill the leader"
+	@echo "make check            the quick tests that uncommitted changes affect, or those since BASE=<commit>"
 	@echo "make test-fast        unit tests of the core, without processes or simulation"
 	@echo "make test             the quick tests, which need no other program"
 	@echo "make test-slow        the other tests of the CI gate: simulations, real clusters, a browser"
-	@echo "make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker"
+	@echo "make test-all         every test, mutant and TCK mode, also on Python 3.14: TCK=<its folder> WAIVE=docker RESUME=1"
+	@echo "make test-full        the tests that are not in the CI gate"
+	@echo "make test-install     try the installation instructions; test-containers tries those for Docker"
 	@echo "make explore          the randomized tests, with fresh seeds"
 	@echo "make lint             formatting, lints, types and import layers"
 	@echo "make sim              simulate clusters under all faults: SEEDS=1000 FIRST=0"
@@ -56,6 +61,7 @@ help:
 	@echo "make sim-mutants      break each safety rule on purpose, and report which check detects it"
 	@echo "make fuzz             send malformed input to a server: SECONDS=60 FIRST=0"
 	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded"
+	@echo "make tck-all          run it in each of those modes"
 	@echo "make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
 	@echo "make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=5000"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
@@ -68,6 +74,7 @@ help:
 	@echo "make docs             build the manual as a site with search, in site/"
 	@echo "make reference        regenerate the command-line and configuration references"
 	@echo "make screenshots      retake the screenshots in README.md and docs/"
+	@echo "make release          build the wheel, the Helm chart and the manual in dist/, and try the wheel"
 	@echo "make clean            remove .venv and caches"
 
 $(READY): pyproject.toml constraints.txt cluster_core/common/release.py
@@ -112,6 +119,9 @@ demo: $(READY)
 test: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	$(PYTEST) $(PARALLEL) -m "not slow"
 
+check: $(READY) $(CLIENTS_READY) $(DASHBOARD)
+	paths=$$($(BIN)/python -m tests.selection '$(BASE)') && $(PYTEST) $(PARALLEL) -m "not slow" $$paths
+
 test-fast: $(READY)
 	$(PYTEST) $(PARALLEL) -m "not (slow or process or simulation)" $(FAST_TESTS)
 
@@ -123,13 +133,19 @@ test-operations: test-slow # its earlier name
 # Tests in real time wait for timers and servers. Those in virtual time take the CPU that they leave.
 # With --keep-going, every stage runs whatever the others report.
 test-all: $(READY) $(CLIENTS_READY) $(DASHBOARD)
+	@$(if $(RESUME),,rm -rf $(PASSED);) mkdir -p $(PASSED)
 	@$(MAKE) --no-print-directory -j 2 all-real-time all-virtual-time
 
 all-real-time:
-	@$(MAKE) -j 1 test slow-real-time full-real-time test-install test-containers test-newest-python
+	@$(MAKE) -j 1 $(addprefix stage-,test slow-real-time full-real-time test-install test-containers test-newest-python)
 
 all-virtual-time:
-	@nice -n 19 $(MAKE) -j 1 sim-ci tck-all full-virtual-time
+	@nice -n 19 $(MAKE) -j 1 $(addprefix stage-,sim-ci tck-all full-virtual-time)
+
+# A stage records the commit on which it has passed, for RESUME=1.
+stage-%:
+	@$(if $(and $(RESUME),$(wildcard $(PASSED)/$*)),echo "$*: passed on $$(cat $(PASSED)/$*)",$(MAKE) $*)
+	@test -f $(PASSED)/$* || git describe --always --dirty > $(PASSED)/$*
 
 slow-real-time: $(TOOLS_READY) $(CLIENTS_READY) $(DASHBOARD)
 	$(REAL_TIME) -m "slow and not full"
@@ -236,6 +252,14 @@ reference: $(READY)
 screenshots: $(TOOLS_READY) $(DASHBOARD)
 	@$(BIN)/python -m tests.dashboard.screenshots
 
+release: docs
+	@command -v helm >/dev/null || { echo "helm is needed to package the chart" >&2; exit 2; }
+	rm -rf dist
+	$(PIP) wheel --quiet --disable-pip-version-check --build-constraint constraints.txt --no-deps --wheel-dir dist .
+	helm package helm --destination dist
+	tar -czf dist/manual.tar.gz site
+	.ci/try-wheel "$$(command -v $(PYTHON))" dist/*.whl
+
 clean:
-	rm -rf .venv site .cache clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf .venv dist site .cache clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -20,6 +20,7 @@ env:
   TCK: /opt/opencypher/tck
   TCK_COMMIT: 677cbafabb8c3c5eed458fd3b1ec0daec8d67d23
 
+# Every commit passes the gate. Tags and the nightly run also take the full tier, and fresh seeds.
 jobs:
   test:
     name: ${{ matrix.script }}
@@ -28,12 +29,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Every commit passes the gate. Releases and the nightly run take the full tier, and fresh seeds.
-        script: ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch') && '["run"]' || '["run-all", "explore"]') }}
+        script: >-
+          ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch')
+          && '["run"]'
+          || '["run", "explore", "run-all full-real-time", "run-all full-virtual-time", "run-all tck-all",
+          "run-all test-install", "run-all test-newest-python"]') }}
     # Tests mount file systems and create network namespaces, as root on Debian.
     container:
       image: debian:12
-      options: --privileged --init
+      options: --privileged --init --volume /dev:/dev
     steps:
       - run: apt-get update -qq && apt-get install -y -qq bzip2 ca-certificates curl git
       - uses: actions/checkout@v4
@@ -45,8 +49,40 @@ jobs:
           git init --quiet /opt/opencypher
           git -C /opt/opencypher fetch --quiet --depth 1 https://github.com/opencypher/openCypher "$TCK_COMMIT"
           git -C /opt/opencypher checkout --quiet FETCH_HEAD
-      - if: matrix.script == 'run-all'
+      - if: startsWith(matrix.script, 'run-all')
         uses: mamba-org/setup-micromamba@v2
+      - if: matrix.script == 'run-all full-real-time'
+        uses: actions/setup-java@v4 # Debian 12 has JDK 17, and the newest Neo4j needs 21
+        with:
+          distribution: temurin
+          java-version: "21"
       - run: .ci/${{ matrix.script }}
         env:
-          WAIVE: docker,cgroup # the job's container has no engine, and cannot create cgroups
+          WAIVE: cgroup # the job's container cannot create cgroups
+
+  # Outside a container, because it builds and runs the image.
+  containers:
+    if: github.event_name != 'pull_request' && (github.event_name != 'push' || github.ref_type == 'tag')
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: sudo --preserve-env=HOME make test-containers
+
+  # Builds everything that a release consists of, and publishes nothing.
+  release:
+    if: github.ref_type == 'tag'
+    needs: [test, containers]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: make release
+      - run: |
+          docker build --tag "kotoba-db-cluster:${GITHUB_REF_NAME#v}" .
+          docker save "kotoba-db-cluster:${GITHUB_REF_NAME#v}" | gzip > dist/image.tar.gz
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: dist

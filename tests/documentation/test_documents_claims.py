@@ -109,7 +109,7 @@ CLAIMS: Final = (
 """A command belongs to the first claim that matches."""
 
 TOO_LONG: Final = {
-    "test-fast": "make test includes its tests",
+    "check": "make test includes its tests",
     "sim": "make sim-ci plays a few seeds with the same program",
     "sim-mutants": "make test-all tests every mutant, and tests/simulation/README.md runs one",
 }
