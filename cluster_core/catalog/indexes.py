@@ -55,6 +55,7 @@ from cluster_core.replication.evaluation import Draft, Evaluation, read_definiti
 from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
+from cluster_core.search.text.config import require_analyzer
 from cluster_core.storage import keys
 
 __all__ = [
@@ -470,6 +471,8 @@ def require_kinds(indexes: Collection[IndexDefinition], cluster_version: int) ->
         if index.kind == "vector" and max(len(labels), len(index.composite)) > 1:
             feature = "a vector index with filter properties, or several labels or types,"
             require_version(cluster_version, FILTERED_VECTORS, feature)
+        if index.kind == "fulltext" and index.search is not None:
+            require_analyzer(dict(index.search.config), cluster_version)
 
 
 def declare_in(

@@ -19,6 +19,9 @@ CATALOG_JOURNAL: Final = 11
 USER_UIDS: Final = 11
 """``User.uid``, which an older server would drop."""
 
+TEXT_ANALYSIS: Final = 11
+"""The full-text analyzers that 0.5.0 does not know."""
+
 COMPATIBILITY_LEVELS: Final = 10
 """The member list records a compatibility level, which an older leader would drop."""
 

@@ -15,16 +15,17 @@ long for them.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import ClassVar, NamedTuple, Protocol, TypeVar
+from typing import ClassVar, Final, NamedTuple, Protocol, TypeVar
 
 from cluster_core.columns.arrays import Array
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition
 from cluster_core.search.workers import Spend, unmetered
 
-__all__ = ["Hits", "Structure"]
+__all__ = ["NO_COUNTS", "Counts", "Hits", "Structure", "sum_of"]
 
 Entry = TypeVar("Entry")
 Query = TypeVar("Query")
@@ -35,6 +36,29 @@ class Hits(NamedTuple):
 
     rows: Array
     scores: Array
+
+
+class Counts(NamedTuple):
+    """The statistics that a query's scores depend on. A server of 0.5.0 has only ``primary``."""
+
+    primary: list[int]
+    secondary: list[int]
+    """Those of the fields of a secondary analyzer."""
+    expansions: list[dict[str, int]]
+    """For each fuzzy word, the document frequencies of the closest words."""
+
+
+NO_COUNTS: Final = Counts([], [], [])
+"""Those of a query whose scores depend on their own entry alone."""
+
+
+def sum_of(parts: Sequence[Counts]) -> Counts:
+    """Add up the counts of disjoint rows."""
+    primary, secondary, expansions = (
+        zip(*filter(None, lists), strict=True) for lists in zip(*parts, strict=True)
+    )
+    words = [dict(sum(map(Counter, some), Counter[str]())) for some in expansions]
+    return Counts(list(map(sum, primary)), list(map(sum, secondary)), words)
 
 
 class Structure(Protocol[Entry, Query]):
@@ -84,11 +108,8 @@ class Structure(Protocol[Entry, Query]):
 
     def counts(
         self, query: Query, is_visible: Array, extra: Sequence[Entry], spend: Spend = unmetered
-    ) -> list[int]:
-        """Return the statistics that a query's scores depend on. Those of disjoint rows add up.
-
-        The list is empty if a score depends on its own entry alone.
-        """
+    ) -> Counts:
+        """Return the statistics of the visible rows and ``extra``."""
 
     def search(
         self,
@@ -97,7 +118,7 @@ class Structure(Protocol[Entry, Query]):
         is_visible: Array,
         extra: Sequence[Entry],
         spend: Spend = unmetered,
-        totals: Sequence[int] = (),
+        totals: Counts = NO_COUNTS,
     ) -> Hits:
         """Return the best ``limit`` matches, or all, among the visible rows and ``extra``.
 

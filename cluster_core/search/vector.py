@@ -20,7 +20,7 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition
 from cluster_core.search.filters import Filters, Keys
-from cluster_core.search.structure import Hits
+from cluster_core.search.structure import NO_COUNTS, Counts, Hits
 from cluster_core.search.vector_graph import GraphOptions
 from cluster_core.search.vector_space import VectorSpace
 from cluster_core.search.workers import Spend, unmetered
@@ -185,8 +185,8 @@ class VectorStructure:
 
     def counts(
         self, query: _Query, is_visible: Array, extra: Sequence[_Entry], spend: Spend = unmetered
-    ) -> list[int]:
-        return []
+    ) -> Counts:
+        return NO_COUNTS
 
     def search(
         self,
@@ -195,7 +195,7 @@ class VectorStructure:
         is_visible: Array,
         extra: Sequence[_Entry],
         spend: Spend = unmetered,
-        totals: Sequence[int] = (),
+        totals: Counts = NO_COUNTS,
     ) -> Hits:
         rows, scores = EMPTY, np.zeros(0, np.float32)
         vector, where = query

@@ -4,9 +4,11 @@ tantivy finds and ranks candidates. Its scores depend on segment merges and dele
 differ between servers, so the candidates are scored again with the statistics of the snapshot. The
 same code scores the entries that tantivy does not hold yet.
 
-- ``analyzers.py`` turns text into words, and ``entries.py`` packs the words of a property.
+- ``analyzers.py`` turns text into words, with the help of ``stemmers.py``. ``entries.py`` packs
+  the words of a property.
 - ``parser.py`` turns a query into the tree of ``query.py``, with the help of ``patterns.py``.
 - ``statistics.py`` counts words, and ``scoring.py`` decides what matches and with which score.
+  ``fuzzy.py`` finds the words that a fuzzy one stands for.
 - ``inverted_index.py`` wraps tantivy. ``loads.py`` estimates the cost of a call to it, and
   ``candidates.py`` divides a large query into several calls.
 - ``structure.py`` combines the parts.

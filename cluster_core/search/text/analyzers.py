@@ -3,6 +3,9 @@
 The standard tokenizer follows the main word boundary rules of Unicode (UAX #29). Stemming, folding
 and the stop words of languages other than English are tantivy's. Tokenizing is not: its regular
 expression tokenizer starts with a cold automaton for every text.
+
+Where Lucene has another stemmer than tantivy, neither finds all that the other does. Such a
+language has a *secondary* analyzer with Lucene's, and its text is indexed and searched both ways.
 """
 
 from __future__ import annotations
@@ -10,13 +13,16 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Callable
-from dataclasses import dataclass
-from functools import cache
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from itertools import groupby
-from typing import Final
+from typing import Any, Final
 
+from cluster_core.common.versions import SEARCH_INDEXES, TEXT_ANALYSIS
 from cluster_core.errors import InvalidRequest
+from cluster_core.search.text import stemmers
 from cluster_core.search.text.entries import GAP
+from cluster_core.search.text.stemmers import Rewrite
 
 __all__ = ["ANALYZERS", "Analyzer", "analyzer_named"]
 
@@ -32,6 +38,17 @@ _ENGLISH_STOP_WORDS: Final = frozenset(
         "then there these they this to was will with",
     )
 )
+
+_BRAZILIAN_STOP_WORDS: Final = frozenset(
+    re.findall(
+        r"\w+",
+        "a ao aos aquele aqueles as com como da das de dela dele deles depois do dos e ela elas "
+        "ele eles em entre essa essas esse esses esta estas este estes isso isto mais mas mesmo na "
+        "nas nem nos o os ou pelas pelo pelos por qual quando que quem se seja sem seu seus sua "
+        "suas teu teus tua tuas um uma",
+    )
+)
+"""The Portuguese stop words that Lucene also drops from Brazilian text. It keeps *são*."""
 
 _HAN: Final = "\u3005-\u3007\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U000323af"
 _HIRAGANA: Final = "\u3041-\u3096\u309d-\u309f"
@@ -135,6 +152,34 @@ def _addresses(text: str) -> list[str]:
     ]
 
 
+_ALPHANUMERIC: Final = rf"(?:[^\W_{_HAN}{_HIRAGANA}{_KATAKANA}]|[\u0e00-\u0e59])++"
+_NUMBER: Final = rf"(?=[^\W\d_]*+\d){_ALPHANUMERIC}"
+_ALPHABETIC: Final = rf"[^\W\d_{_HAN}{_HIRAGANA}{_KATAKANA}]++"
+_CLASSIC_FORMS: Final = (
+    rf"{_ALPHANUMERIC}(?:\.{_ALPHANUMERIC})*|[^\W_]",  # a word or a host
+    rf"{_ALPHABETIC}(?:(?:'{_ALPHABETIC})+|[&@]{_ALPHABETIC})",
+    r"(?:[^\W\d_]\.){2,}",
+    rf"{_ALPHANUMERIC}(?:[._-]{_ALPHANUMERIC})*@{_ALPHANUMERIC}(?:[.-]{_ALPHANUMERIC})+",
+    # A product number, in which every other part has a digit.
+    rf"(?:{_ALPHANUMERIC}[-_/.,]{_NUMBER})(?:[-_/.,]{_ALPHANUMERIC}[-_/.,]{_NUMBER})*"
+    rf"(?:[-_/.,]{_ALPHANUMERIC})?",
+    rf"{_NUMBER}(?:[-_/.,]{_ALPHANUMERIC}[-_/.,]{_NUMBER})*(?:[-_/.,]{_ALPHANUMERIC})?",
+)
+
+
+def _classic(text: str) -> list[str]:
+    """Take the longest form at each place, without a possessive ending or an acronym's dots."""
+    forms, letter = [*map(re.compile, _CLASSIC_FORMS)], re.compile(r"[^\W_]")
+    words, at = [], 0
+    while first := letter.search(text, at):
+        start = first.start()
+        matches = (form.match(text, start, start + _MAX_WORD) for form in forms)
+        word = max((match[0] for match in matches if match), key=len)
+        words.append(word.replace(".", "") if word[-1] == "." else word.removesuffix("'s"))
+        at = start + len(word)
+    return words
+
+
 @cache
 def _library_filter(name: str, *arguments: str) -> Callable[[str], list[str]]:
     """Return one of tantivy's token filters, as a function of words separated by spaces."""
@@ -157,6 +202,17 @@ class Analyzer:
     stop_words: frozenset[str] = frozenset()
     stop_language: str = ""
     stem_language: str = ""
+    stem: Rewrite | None = None
+    """A stemmer that tantivy lacks. It includes the spelling."""
+    spelling: Rewrite | None = None
+    """Normalizes the letters of a pattern as the stemmer does those of a word."""
+    prepare: Rewrite | None = None
+    """Rewrites the text before anything else."""
+    secondary: Analyzer | None = None
+    revision: int = 0
+    """Raise it when the words of a text change, so that saved indexes are renewed."""
+    cluster_version: int = SEARCH_INDEXES
+    """The version from which all servers know it."""
 
     def words(self, text: str) -> list[str]:
         """Return the words of a text, with a gap in place of each stop word.
@@ -164,7 +220,7 @@ class Analyzer:
         >>> ANALYZERS["english"].words("Ada's engines")
         ['ada', 'engin']
         """
-        text = self._cased(self.visible(text))
+        text = self._cased(self.visible(self.prepare(text) if self.prepare else text))
         if not text.isascii() and self.tokenize not in (_whitespace, _keyword):
             text = _number_signs().sub(" ", text)
         words = self.tokenize(text)
@@ -184,12 +240,23 @@ class Analyzer:
         if self.stem_language:
             stems = _library_filter("stemmer", self.stem_language)(" ".join(words))
             words = [stem or GAP for stem in stems]
+        if self.stem:
+            own = {word: self.stem(word) or GAP for word in set(words)}
+            words = [own[word] for word in words]
         return words
 
     def normalize(self, text: str) -> str:
         """Normalize a part of a wildcard, fuzzy or range term, which is not split or stemmed."""
         text = _CONTROL_OR_SPACE.sub(_SPACE_IN_WORD, self._cased(self.visible(text) or text))
+        if self.spelling:
+            text = self.spelling(text) or text
         return "".join(_library_filter("ascii_fold")(text)) if self.folds else text
+
+    def without_elision(self, text: str) -> str:
+        """Remove an elided article from the start of a wildcard or fuzzy term."""
+        pattern = rf"(?i:{self.affixes})(?=\w)"
+        article = re.match(pattern, text.replace("\u2019", "'")) if self.affixes else None
+        return text[article.end() :] if article else text
 
     def visible(self, text: str) -> str:
         """Remove the invisible characters, if the tokenizer follows Unicode's word boundaries."""
@@ -219,6 +286,19 @@ def _language(name: str, affixes: str = "", *, has_stop_words: bool = True) -> A
     )
 
 
+def _both_ways(primary: Analyzer, stem: Rewrite, spelling: Rewrite | None, **more: Any) -> Analyzer:
+    secondary = replace(primary, stem_language="", stem=stem, spelling=spelling, **more)
+    return replace(primary, secondary=secondary, revision=1)
+
+
+def _added_language(name: str, stem: Rewrite | None = None, **more: Any) -> Analyzer:
+    description = f"{name.title()} word stems, including stop words."
+    stem = stem or stemmers.snowball(name)
+    return Analyzer(description, stem=stem, cluster_version=TEXT_ANALYSIS, **more)
+
+
+_FRENCH_ELISION: Final = r"(?<!\S)(?:[cdjlmnst]|(?:jus|lors|puis|quoi)?qu)'"
+_ITALIAN_ELISION: Final = r"(?<!\S)(?:[cdlmstv]|un|(?:a|da|de|ne|su)(?:ll|gl))'"
 _ADDRESSES: Final = Analyzer(
     "Like standard, but URLs and e-mail addresses are single words.",
     _addresses,
@@ -253,16 +333,65 @@ ANALYZERS: Final[dict[str, Analyzer]] = {
         stop_words=_ENGLISH_STOP_WORDS,
         stem_language="english",
     ),
-    "french": _language("french", r"(?<!\S)(?:[cdjlmnst]|(?:jus|lors|puis|quoi)?qu)'"),
-    "italian": _language("italian", r"(?<!\S)(?:[cdlmstv]|un|(?:a|da|de|ne|su)(?:ll|gl))'"),
-    "brazilian": _language("portuguese"),
     **{name: _language(name) for name in ("danish", "finnish", "norwegian", "swedish")},
-    **{name: _language(name) for name in ("dutch", "german", "hungarian")},
-    **{name: _language(name) for name in ("portuguese", "russian", "spanish")},
-    **{
-        name: _language(name, has_stop_words=False)
-        for name in ("arabic", "greek", "romanian", "tamil", "turkish")
-    },
+    **{name: _language(name) for name in ("hungarian", "russian")},
+    **{name: _language(name, has_stop_words=False) for name in ("romanian", "tamil")},
+    "turkish": replace(
+        _language("turkish", has_stop_words=False),
+        prepare=partial(re.sub, "\u2019", "'"),  # The stemmer removes what follows an apostrophe.
+        revision=1,
+    ),
+    "arabic": _both_ways(
+        _language("arabic", has_stop_words=False), stemmers.arabic, stemmers.arabic_spelling
+    ),
+    "brazilian": _both_ways(
+        _language("portuguese"),
+        stemmers.brazilian,
+        stemmers.unaccented,
+        stop_language="",
+        stop_words=_BRAZILIAN_STOP_WORDS,
+    ),
+    "dutch": _both_ways(_language("dutch"), stemmers.dutch, stemmers.unaccented),
+    "french": _both_ways(
+        _language("french", _FRENCH_ELISION), stemmers.french, stemmers.unaccented
+    ),
+    "german": _both_ways(_language("german"), stemmers.german, stemmers.german_spelling),
+    "greek": _both_ways(
+        _language("greek", has_stop_words=False), stemmers.unaccented, stemmers.unaccented
+    ),
+    "italian": _both_ways(
+        _language("italian", _ITALIAN_ELISION),
+        stemmers.italian,
+        stemmers.unaccented,
+        affixes=rf"{_ITALIAN_ELISION}|(?<!\S)(?:coll|pell|gl)'",
+    ),
+    "portuguese": _both_ways(_language("portuguese"), stemmers.portuguese, stemmers.unaccented),
+    "spanish": _both_ways(_language("spanish"), stemmers.spanish, stemmers.spanish_spelling),
+    **{name: _added_language(name) for name in ("armenian", "basque", "czech")},
+    **{name: _added_language(name) for name in ("indonesian", "lithuanian")},
+    "catalan": _added_language("catalan", affixes=r"(?<!\S)[dlmnst]'"),
+    "hindi": _added_language("hindi", stemmers.hindi, spelling=stemmers.hindi_spelling),
+    "irish": _added_language(
+        "irish",
+        prepare=partial(re.sub, r"\b(?:[hnt]-|[nt](?=[AEIOUÁÉÍÓÚ]))", ""),  # initial mutations
+        affixes=r"(?<!\S)[bdm]'",
+    ),
+    "persian": Analyzer(
+        "Persian words with normalized letters, including stop words.",
+        prepare=partial(re.sub, "\u200c", " "),
+        stem=stemmers.persian_spelling,
+        spelling=stemmers.persian_spelling,
+        cluster_version=TEXT_ANALYSIS,
+    ),
+    "classic": Analyzer(
+        "Like standard, but product numbers, acronyms and e-mail addresses are single words.",
+        _classic,
+        stop_words=_ENGLISH_STOP_WORDS,
+        cluster_version=TEXT_ANALYSIS,
+    ),
+    "unicode_whitespace": Analyzer(
+        "The same as whitespace.", _whitespace, lowercases=False, cluster_version=TEXT_ANALYSIS
+    ),
 }
 
 

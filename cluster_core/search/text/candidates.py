@@ -8,17 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
+from typing import Final
 
 import numpy as np
 
 from cluster_core.columns.arrays import Array
 from cluster_core.search.text.inverted_index import Candidates, Reader, Translation
 from cluster_core.search.text.loads import Load, load_of, total
-from cluster_core.search.text.query import Boolean, Boost, Node, Phrase, Term
+from cluster_core.search.text.query import Boolean, Boost, Everything, Fuzzy, Node, Phrase, Term
 from cluster_core.search.text.scoring import boosted
 from cluster_core.search.text.statistics import Statistics
 
 __all__ = ["CandidateSearch"]
+
+_EXPANDED_WORDS_MAX: Final = 8_192
+"""A fuzzy word that stands for more makes every entry a candidate."""
 
 
 class CandidateSearch:
@@ -46,11 +50,24 @@ class CandidateSearch:
             return Boost(self._relaxed(node.node), node.factor)
         if isinstance(node, Boolean):
             must, should = (list(map(self._relaxed, nodes)) for nodes in (node.must, node.should))
-            return Boolean(must, should, list(_terms(node.must_not)))
+            return Boolean(must, should, list(_terms(node.must_not)), node.takes_best)
+        if isinstance(node, Fuzzy):
+            return self._expanded(node)
         # tantivy measures slop differently.
         if isinstance(node, Phrase) and (node.slop or not load_of(node, self._statistics).fits):
             return Boolean([*node.terms], [], [])
         return node
+
+    def _expanded(self, node: Fuzzy) -> Node:
+        """Return the similar words, each with a boost that replaces its weight by the clause's."""
+        similar, idfs = self._translation.similar[node], self._translation.weights.idfs
+        if len(similar) > _EXPANDED_WORDS_MAX:
+            return Boost(Everything(), idfs[node] * sum(similar.values()))
+        boosts: list[Node] = []
+        for word, similarity in similar.items():
+            term = Term(node.field, word)
+            boosts.append(Boost(term, similarity * idfs[node] / idfs.setdefault(term, idfs[node])))
+        return Boolean([], boosts, [])
 
     def _scores(self, node: Node, boost: float) -> Array:
         """Return tantivy's score of each row, which is 0 unless it matches."""

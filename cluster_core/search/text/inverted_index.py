@@ -11,7 +11,7 @@ has no threads and no buffers. Freeing an open writer would hold the interpreter
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -62,6 +62,8 @@ class Translation(NamedTuple):
     weights: Weights
     vocabulary: Callable[[int], Iterable[str]]
     """Returns at least the visible words of a field."""
+    similar: Mapping[Fuzzy, Mapping[str, float]]
+    """At least the visible words that each fuzzy word matches, with their similarity."""
     spend: Spend
 
 
@@ -128,6 +130,15 @@ class Reader:
         rows = [row for row in found if row != _PROBE_ROW]
         return Candidates(rows, hits[-1][0] if hits else 0.0, result.count)
 
+    def rows_with(self, clause: Fuzzy, limit: int) -> list[int] | None:
+        """Return the rows with a word that a clause matches, or None if there may be too many."""
+        if limit < 1 or not has_small_automaton(clause):
+            return None
+        name = self._names[clause.field]
+        query = Query.fuzzy_term_query(self._schema, name, clause.word, clause.edits)
+        rows, _, total = self.candidates(query, limit)
+        return rows if total <= limit else None
+
     def scores(self, query: Query, end: int) -> Array:
         """Return the score of each row below ``end``, which is 0 unless it matches."""
         hits: Any = self._searcher.search(query, self.size, count=False).hits
@@ -137,13 +148,18 @@ class Reader:
         return scores[:end]
 
     def translate(self, node: Node, translation: Translation, boost: float = 1.0) -> Query:
-        """Translate a query without slop, in which only terms exclude."""
+        """Translate a query without slop or fuzzy words, in which only terms exclude."""
+        assert not isinstance(node, Fuzzy)
         weights = translation.weights
         translation.spend(_CLAUSE_US)
         if isinstance(node, Term):
             return self._weighted(self._term(node), [node], weights, boost)
         if isinstance(node, Boost):
             return self.translate(node.node, translation, boosted(boost, node.factor))
+        if isinstance(node, Boolean) and node.takes_best:
+            return Query.disjunction_max_query(
+                [self.translate(child, translation, boost) for child in node.should]
+            )
         if isinstance(node, Boolean):
             kinds = (
                 (Occur.Must, node.must),
@@ -182,8 +198,6 @@ class Reader:
         """Match by an automaton, or else by a list of the words that pass the clause's test."""
         name = self._names[node.field]
         if has_small_automaton(node):
-            if isinstance(node, Fuzzy):
-                return Query.fuzzy_term_query(self._schema, name, node.word, node.edits)
             if isinstance(node, Prefix):
                 return Query.fuzzy_term_query(self._schema, name, node.prefix, 0, prefix=True)
             with suppress(ValueError):  # tantivy's automata have at most 1,000 states.

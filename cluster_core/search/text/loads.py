@@ -94,7 +94,7 @@ def load_of(node: Node, statistics: Statistics) -> Load:
     return Load(building_us + reading_us, size_bytes + statistics.row_count // 8)
 
 
-def has_small_automaton(node: Scan) -> bool:
+def has_small_automaton(node: Scan | Fuzzy) -> bool:
     """Return False if the automaton of one clause could take too much memory or time to build."""
     if isinstance(node, Pattern):
         return unrolled_size(node.regex) <= _REGEX_SIZE_MAX

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple, NoReturn
 
 from cluster_core.errors import InvalidRequest
@@ -60,6 +61,7 @@ _TOKEN: Final = re.compile(
     re.DOTALL,
 )
 _CHARACTER: Final = re.compile(r"\\u[0-9a-fA-F]{4}|\\.|.", re.DOTALL)
+_WILDCARD_PIECE: Final = re.compile(r"[*?]|(?:\\.|[^*?])+", re.DOTALL)
 _OPERATORS: Final = {
     **dict.fromkeys(("AND", "&&"), "AND"),
     **dict.fromkeys(("OR", "||"), "OR"),
@@ -83,16 +85,16 @@ def escape_query(text: str) -> str:
     return re.sub(rf"[{_SPECIAL}*?&|+-]|\b(?=(?:AND|OR|NOT)\b)[AON]", r"\\\g<0>", text.strip())
 
 
-def parse_query(text: str, properties: Sequence[str], analyzer: Analyzer) -> TextQuery:
-    """Parse and analyze a query. Raises InvalidRequest with the position of a mistake."""
+def parse_query(text: str, properties: Sequence[str], analyzers: Sequence[Analyzer]) -> TextQuery:
+    """Parse a query for the fields of each analyzer. Raises InvalidRequest with a position."""
     if len(text) > MAX_CHARACTERS:
         raise InvalidRequest(f"A full-text query can have at most {MAX_CHARACTERS:,} characters.")
     try:
-        return _Parser(text, properties, analyzer).parse()
+        return _Parser(text, properties, analyzers).parse()
     except InvalidRequest:
         if any(map(str.isalnum, text)):
             raise
-        return TextQuery(Boolean([], [], []), [], 0)
+        return TextQuery(Boolean([], [], []), [], 0, [])
 
 
 class _Token(NamedTuple):
@@ -121,31 +123,35 @@ def _any_of(nodes: list[Node]) -> Node:
     return nodes[0] if len(nodes) == 1 else Boolean([], nodes, [])
 
 
+def _fail(token: _Token, reason: str) -> NoReturn:
+    raise InvalidRequest(f"Invalid full-text query at position {token.position + 1}: {reason}.")
+
+
 class _Parser:
-    def __init__(self, text: str, properties: Sequence[str], analyzer: Analyzer) -> None:
+    def __init__(self, text: str, properties: Sequence[str], analyzers: Sequence[Analyzer]) -> None:
         self._properties = properties
-        self._analyzer = analyzer
+        self._leaves = [_Leaves(analyzer, len(properties)) for analyzer in analyzers]
         self._tokens = map(_token, _TOKEN.finditer(text))
         self._end = self._next = _Token("end", "", len(text))
-        self._terms: list[Term] = []
-        self._words = self._scans = self._automaton_size = 0
 
     def parse(self) -> TextQuery:
         self._take()
         root = self._query(range(len(self._properties)), 0)
         if self._next.kind != "end":
-            self._fail(self._next, "this parenthesis was not opened")
-        return TextQuery(root or Boolean([], [], []), self._terms, self._scans)
+            _fail(self._next, "this parenthesis was not opened")
+        return TextQuery(
+            root or Boolean([], [], []),
+            [term for leaves in self._leaves for term in leaves.terms],
+            sum(leaves.scans for leaves in self._leaves),
+            [clause for leaves in self._leaves for clause in leaves.fuzzy],
+        )
 
     def _take(self) -> _Token:
         token, self._next = self._next, next(self._tokens, self._end)
         if self._next.kind == "error":
             text = self._next.text
-            self._fail(self._next, _UNMATCHED.get(text, f"{text} needs a backslash before it"))
+            _fail(self._next, _UNMATCHED.get(text, f"{text} needs a backslash before it"))
         return token
-
-    def _fail(self, token: _Token, reason: str) -> NoReturn:
-        raise InvalidRequest(f"Invalid full-text query at position {token.position + 1}: {reason}.")
 
     def _query(self, fields: Sequence[int], depth: int) -> Node | None:
         clauses: dict[str, list[Node]] = {"+": [], "": [], "-": []}
@@ -181,25 +187,49 @@ class _Parser:
             suffix = self._take()
             suffixes[suffix.kind] = suffix
         if "~" in suffixes and token.kind in ("(", "range"):
-            self._fail(suffixes["~"], "~ can only follow a word or a phrase")
+            _fail(suffixes["~"], "~ can only follow a word or a phrase")
         if token.kind != "(":
             node = self._leaf(token, fields, suffixes["~"].text[1:] if "~" in suffixes else None)
         if "^" not in suffixes:
             return node
         if suffixes["^"].text == "^":
-            self._fail(suffixes["^"], "a number must follow ^")
+            _fail(suffixes["^"], "a number must follow ^")
         return node and Boost(node, min(max(float(suffixes["^"].text[1:]), 1e-9), 1e9))
 
     def _group(self, opening: _Token, fields: Sequence[int], depth: int) -> Node | None:
         if depth > MAX_DEPTH:
-            self._fail(opening, f"parentheses can be nested at most {MAX_DEPTH} deep")
+            _fail(opening, f"parentheses can be nested at most {MAX_DEPTH} deep")
         node = self._query(fields, depth)
         if self._take().kind != ")":
-            self._fail(opening, "this parenthesis is not closed")
+            _fail(opening, "this parenthesis is not closed")
         return node
 
     def _leaf(self, token: _Token, fields: Sequence[int], tilde: str | None) -> Node | None:
-        """Build a clause without operators. ``tilde`` is the text after its ``~``, if any."""
+        """Build a clause without operators, which matches if it does for any analyzer."""
+        primary, *others = self._leaves
+        nodes = [primary.build(token, fields, tilde)]
+        for secondary in others:
+            with suppress(InvalidRequest):  # Only the primary analyzer decides what is valid.
+                shifted = [field + len(self._properties) for field in fields]
+                nodes.append(secondary.build(token, shifted, tilde))
+        if len(found := [node for node in nodes if node is not None]) > 1:
+            return Boolean([], found, [], takes_best=True)
+        return found[0] if found else None
+
+
+class _Leaves:
+    """Builds the clauses without operators for one analyzer, within the limits of a query."""
+
+    def __init__(self, analyzer: Analyzer, field_count: int) -> None:
+        self.terms: list[Term] = []
+        self.fuzzy: list[Fuzzy] = []
+        self.scans = 0
+        self._analyzer = analyzer
+        self._field_count = field_count
+        self._words = self._automaton_size = 0
+
+    def build(self, token: _Token, fields: Sequence[int], tilde: str | None) -> Node | None:
+        """``tilde`` is the text after the clause's ``~``, if any."""
         if token.kind == "phrase":
             return self._phrase(token, fields, int(min(float(tilde or 0), 1e9)))
         if token.kind == "range":
@@ -208,13 +238,14 @@ class _Parser:
             return self._pattern(token, fields)
         if token.kind != "word":
             found = token.text or "the end of the query"
-            self._fail(token, f"expected a word, a phrase or a group, but found {found:.20}")
+            _fail(token, f"expected a word, a phrase or a group, but found {found:.20}")
+        bare = token._replace(text=self._analyzer.without_elision(token.text))
         if ("*" in token.text or "?" in token.text) and not _WILDCARDS.keys().isdisjoint(
             _CHARACTER.findall(token.text)
         ):
-            return self._wildcard(token, fields)
+            return self._wildcard(bare, fields)
         if tilde is not None:
-            return self._fuzzy(token, fields, float(tilde or 2))
+            return self._fuzzy(bare, fields, float(tilde or 2))
         counts: dict[str, int] = {}
         for word in self._analyzer.words(_unescape(token.text)):
             counts[word] = counts.get(word, 0) + 1
@@ -223,7 +254,7 @@ class _Parser:
         nodes: list[Node] = []
         for word, count in counts.items():
             terms = [Term(field, word) for field in fields]
-            self._terms += terms
+            self.terms += terms
             nodes += terms if count == 1 else [Boost(term, count) for term in terms]
         return _any_of(nodes) if counts else None
 
@@ -237,25 +268,25 @@ class _Parser:
         nodes: list[Node] = []
         for field in fields:
             terms = [Term(field, words[at]) for at in places]
-            self._terms += terms
+            self.terms += terms
             nodes.append(Phrase(terms, offsets, slop) if len(terms) > 1 else terms[0])
         return _any_of(nodes)
 
     def _fuzzy(self, token: _Token, fields: Sequence[int], distance: float) -> Node:
-        """Match the word itself and each distance, so that closer words score higher."""
         self._count_scan(token)
         word = self._analyzer.normalize(_unescape(token.text))
         if 0 < distance < 1:  # The older form: a minimum similarity.
             distance = (1 - distance) * len(word)
         terms = [Term(field, word) for field in fields]
-        self._terms += terms
-        nodes: list[Node] = [*terms]
-        for edits in range(1, int(min(distance, 2)) + 1):
-            nodes += [Boost(Fuzzy(field, word, edits), 0.5**edits) for field in fields]
-        return _any_of(nodes)
+        self.terms += terms
+        if not (edits := int(min(distance, 2))):
+            return _any_of([*terms])
+        clauses = [Fuzzy(field, word, edits) for field in fields]
+        self.fuzzy += clauses
+        return _any_of([*clauses])
 
     def _wildcard(self, token: _Token, fields: Sequence[int]) -> Node:
-        if token.text == "*" and len(fields) == len(self._properties):
+        if token.text == "*" and len(fields) == self._field_count:
             self._count_scan(token)
             return Everything()
         *start, last = _CHARACTER.findall(token.text)
@@ -274,21 +305,21 @@ class _Parser:
             else:
                 regex = "".join(
                     _WILDCARDS.get(piece) or patterns.literal(normalize(_unescape(piece)))
-                    for piece in _CHARACTER.findall(self._analyzer.visible(token.text))
+                    for piece in _WILDCARD_PIECE.findall(self._analyzer.visible(token.text))
                 )
             accepts, size = patterns.compile_regex(regex)
         except ValueError as error:
-            self._fail(token, f"in this pattern, {error}")
+            _fail(token, f"in this pattern, {error}")
         self._automaton_size += size
         if self._automaton_size > MAX_AUTOMATON_SIZE:
-            self._fail(token, "the wildcards and regular expressions are too complex")
+            _fail(token, "the wildcards and regular expressions are too complex")
         return _any_of([Pattern(field, accepts, regex) for field in fields])
 
     def _range(self, token: _Token, fields: Sequence[int]) -> Node:
         self._count_scan(token)
         bounds = _RANGE.findall(token.text)[0]
         if bounds[1] == "TO":
-            self._fail(token, _UNMATCHED["["])
+            _fail(token, _UNMATCHED["["])
         low, high = (
             None if b == "*" else self._analyzer.normalize(_unescape(b[1:-1] if b[0] == '"' else b))
             for b in bounds
@@ -304,14 +335,14 @@ class _Parser:
     def _count_words(self, token: _Token, count: int) -> None:
         self._words += max(count, 1)
         if self._words > MAX_WORDS:
-            self._fail(token, f"a query can have at most {MAX_WORDS:,} words")
+            _fail(token, f"a query can have at most {MAX_WORDS:,} words")
 
     def _count_scan(self, token: _Token) -> None:
-        self._scans += 1
-        if self._scans > MAX_SCANS:
-            self._fail(token, f"a query can have at most {MAX_SCANS} patterns and fuzzy words")
+        self.scans += 1
+        if self.scans > MAX_SCANS:
+            _fail(token, f"a query can have at most {MAX_SCANS} patterns and fuzzy words")
         if len(token.text) > MAX_PATTERN_CHARACTERS:
-            self._fail(
+            _fail(
                 token,
                 f"a pattern or fuzzy word can have at most {MAX_PATTERN_CHARACTERS} characters",
             )

@@ -1,4 +1,4 @@
-"""Tests of single words: Lucene's regular expressions and wildcards, ranges, and edit distance.
+"""Tests of single words: Lucene's regular expressions and wildcards, and ranges.
 
 Expressions are translated to the syntax that RE2 and tantivy share. Neither backtracks.
 """
@@ -13,7 +13,6 @@ from typing import Final
 __all__ = [
     "ANY",
     "compile_regex",
-    "is_within",
     "literal",
     "range_regex",
     "translate_regex",
@@ -116,25 +115,3 @@ def range_regex(low: str | None, high: str | None) -> str:
         shared += 1
     first, last = sorted((low[shared], high[shared]))
     return f"{literal(low[:shared])}[{literal(first)}-{literal(last)}]{ANY}*"
-
-
-def is_within(one: str, other: str, edits: int) -> bool:
-    """Test the edit distance of two words. Swapping two neighbours is one edit.
-
-    >>> is_within("graph", "garph", 1), is_within("graph", "grip", 1)
-    (True, False)
-    """
-    if edits == 0 or abs(len(one) - len(other)) > edits:
-        return one == other
-    at, shortest = 0, min(len(one), len(other))
-    while at < shortest and one[at] == other[at]:
-        at += 1
-    if at == shortest:
-        return True
-    one, other, edits = one[at:], other[at:], edits - 1
-    return (
-        is_within(one[1:], other[1:], edits)
-        or is_within(one[1:], other, edits)
-        or is_within(one, other[1:], edits)
-        or (one[:2] == other[1::-1] and is_within(one[2:], other[2:], edits))
-    )

@@ -1,4 +1,7 @@
-"""The tree of an analyzed full-text query. ``field`` is the position of an indexed property."""
+"""The tree of an analyzed full-text query.
+
+A ``field`` is the position of an indexed property. The fields of a secondary analyzer follow.
+"""
 
 from __future__ import annotations
 
@@ -50,8 +53,7 @@ class Pattern:
     regex: str
 
 
-@dataclass(slots=True)
-class Fuzzy:
+class Fuzzy(NamedTuple):
     """Any word within ``edits`` insertions, deletions, replacements or swaps of neighbours."""
 
     field: int
@@ -77,11 +79,13 @@ class Boolean:
     must: list[Node]
     should: list[Node]
     must_not: list[Node]
+    takes_best: bool = False
+    """Only the best score of ``should`` counts, and there are no other clauses."""
 
 
-Scan: TypeAlias = Prefix | Pattern | Fuzzy
-"""A clause that can match any number of words."""
-Node: TypeAlias = Term | Phrase | Scan | Everything | Boost | Boolean
+Scan: TypeAlias = Prefix | Pattern
+"""A clause that matches any number of words, with a constant score."""
+Node: TypeAlias = Term | Phrase | Fuzzy | Scan | Everything | Boost | Boolean
 
 
 class TextQuery(NamedTuple):
@@ -90,3 +94,4 @@ class TextQuery(NamedTuple):
     """The terms whose frequency the scores depend on."""
     scans: int
     """The number of clauses that can match any number of words."""
+    fuzzy: list[Fuzzy]

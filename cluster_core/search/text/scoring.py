@@ -1,7 +1,7 @@
 """Exact evaluation of a query over entries: the definition of matches and scores.
 
-Terms and phrases score by BM25 in Lucene's form. Other clauses score 1. Every match scores above 0,
-so 0 stands for no match. Scores are rounded to 32-bit floats, as Lucene's are.
+Terms, phrases and fuzzy words score by BM25 in Lucene's form. Other clauses score 1. Every match
+scores above 0, so 0 stands for no match. Scores are rounded to 32-bit floats, as Lucene's are.
 
 It uses lists: most searches score under 20 entries, for which numpy takes several times as long.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cache
 from math import inf
@@ -17,7 +18,7 @@ from operator import add
 from typing import Final
 
 from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack
-from cluster_core.search.text.patterns import is_within
+from cluster_core.search.text.fuzzy import similar_words
 from cluster_core.search.text.query import (
     Boolean,
     Boost,
@@ -51,8 +52,6 @@ def word_test(node: Scan, spend: Spend) -> Callable[[str], bool]:
 
     def test(word: str) -> bool:
         spend(_TEST_US)
-        if isinstance(node, Fuzzy):
-            return word != GAP and is_within(word, node.word, node.edits)
         if isinstance(node, Pattern):
             return word != GAP and bool(node.accepts(word))
         return word.startswith(node.prefix)
@@ -85,6 +84,8 @@ class _Scorer:
             field, needle = node.field, f" {node.word} "
             counts = [entry[field].count(needle) for entry in self._entries]
             return self._bm25(field, counts, boost * self._weights.idfs[node])
+        if isinstance(node, Fuzzy):
+            return self._fuzzy(node, boost * self._weights.idfs[node])
         if isinstance(node, Boolean):
             return self._boolean(node, boost)
         if isinstance(node, Boost):
@@ -101,7 +102,7 @@ class _Scorer:
         if isinstance(node, Prefix):
             needle = f" {node.prefix}"
             return [needle in entry[node.field] for entry in self._entries]
-        if isinstance(node, Pattern | Fuzzy):
+        if isinstance(node, Pattern):
             test = cache(word_test(node, self._spend))
             return [self._has_word(entry[node.field], test) for entry in self._entries]
         return [True] * len(self._entries)
@@ -110,10 +111,24 @@ class _Scorer:
         self._spend(len(text) / _CHARACTERS_PER_US)
         return any(map(test, unpack(text)))
 
+    def _fuzzy(self, node: Fuzzy, weight: float) -> list[float]:
+        texts, words = [entry[node.field] for entry in self._entries], set[str]()
+        for text in texts:
+            self._spend(len(text) / _CHARACTERS_PER_US)
+            words.update(unpack(text))
+        if not (similar := similar_words(node, words, self._spend)):
+            return [0.0] * len(texts)
+        scores = []
+        for text, norm in zip(texts, self._norms_of(node.field), strict=True):
+            self._spend(len(text) / _CHARACTERS_PER_US)
+            counts = Counter(filter(similar.__contains__, unpack(text))).items()
+            scores.append(weight * sum(similar[word] * n / (n + norm) for word, n in counts))
+        return scores
+
     def _boolean(self, node: Boolean, boost: float) -> list[float]:
         totals = [0.0] * len(self._entries)
         for child in node.should:
-            totals = list(map(add, totals, self.score(child, boost)))
+            totals = list(map(max if node.takes_best else add, totals, self.score(child, boost)))
         for child in node.must:
             totals = list(map(add, totals, [it or -inf for it in self.score(child, boost)]))
         for child in node.must_not:
@@ -123,14 +138,17 @@ class _Scorer:
     def _bm25(self, field: int, frequencies: Sequence[float], weight: float) -> list[float]:
         if not any(frequencies):
             return [0.0] * len(frequencies)
+        pairs = zip(frequencies, self._norms_of(field), strict=True)
+        return [it and weight * it / (it + norm) for it, norm in pairs]
+
+    def _norms_of(self, field: int) -> list[float]:
         if field not in self._norms:
             lengths = [length_of(entry[field]) for entry in self._entries]
             base, slope = K1 * (1 - _B), K1 * _B / self._weights.average_lengths[field]
             self._norms[field] = [
                 base + slope * (it if it <= _EXACT_LENGTHS else _rounded(it)) for it in lengths
             ]
-        pairs = zip(frequencies, self._norms[field], strict=True)
-        return [it and weight * it / (it + norm) for it, norm in pairs]
+        return self._norms[field]
 
 
 def _phrase_frequency(phrase: Phrase, text: str, spend: Spend) -> float:

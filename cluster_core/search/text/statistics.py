@@ -5,8 +5,9 @@ mask differs from the previous one. So a score depends on the snapshot alone, no
 that a server still holds. If the masks differ by much, a search leaves most of that to maintenance,
 and corrects only the counts of its own terms.
 
-The *counts* of a search are one list: the documents of each field, the words of each field, and the
-documents with each term. Those of disjoint rows add up, also across servers.
+The *counts* of a search are one list for the fields of each analyzer: the documents of each field,
+the words of each field, and the documents with each term. Those of disjoint rows add up, also
+across servers.
 """
 
 from __future__ import annotations
@@ -19,11 +20,14 @@ from typing import NamedTuple
 import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.errors import InvalidRequest
+from cluster_core.search.structure import Counts
 from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack
-from cluster_core.search.text.query import Term
+from cluster_core.search.text.fuzzy import blended_frequency
+from cluster_core.search.text.query import Fuzzy, Term, TextQuery
 from cluster_core.search.workers import Spend
 
-__all__ = ["Statistics", "Weights", "add_counts", "idf", "weights_of"]
+__all__ = ["Statistics", "Weights", "add_counts", "idf", "terms_in", "weights_of"]
 
 
 def idf(frequency: int, documents: float) -> float:
@@ -34,27 +38,49 @@ def idf(frequency: int, documents: float) -> float:
 class Weights(NamedTuple):
     """The statistics that one search needs."""
 
-    idfs: dict[Term, float]
+    idfs: dict[Term | Fuzzy, float]
     average_lengths: list[float]
 
 
-def weights_of(terms: Sequence[Term], counts: Sequence[int]) -> Weights:
-    fields = (len(counts) - len(terms)) // 2
-    idfs = {term: idf(counts[at], counts[term.field]) for at, term in enumerate(terms, 2 * fields)}
-    return Weights(idfs, [counts[fields + at] / (counts[at] or 1) or 1.0 for at in range(fields)])
+def terms_in(query: TextQuery, fields: range) -> list[Term]:
+    return [term for term in query.terms if term.field in fields]
+
+
+def weights_of(query: TextQuery, groups: Sequence[range], totals: Counts) -> Weights:
+    """``groups`` are the fields of each analyzer. Raises InvalidRequest for unfitting counts."""
+    weights, documents = Weights({}, []), list[int]()
+    if not query.terms:
+        return weights
+    for fields, counts in zip(groups, (totals.primary, totals.secondary), strict=False):
+        terms, size = terms_in(query, fields), len(fields)
+        if len(counts) != 2 * size + len(terms) or len(totals.expansions) != len(query.fuzzy):
+            raise InvalidRequest("The statistics are those of another full-text query.")
+        documents += counts[:size]
+        for at in range(size):
+            weights.average_lengths.append(counts[size + at] / (counts[at] or 1) or 1.0)
+        for at, term in enumerate(terms, 2 * size):
+            weights.idfs[term] = idf(counts[at], documents[term.field])
+    for clause, frequencies in zip(query.fuzzy, totals.expansions, strict=True):
+        weights.idfs[clause] = idf(blended_frequency(clause, frequencies), documents[clause.field])
+    return weights
 
 
 def add_counts(
-    counts: list[int], terms: Sequence[Term], entries: Sequence[Entry], sign: int, spend: Spend
+    counts: list[int],
+    fields: range,
+    terms: Sequence[Term],
+    entries: Sequence[Entry],
+    sign: int,
+    spend: Spend,
 ) -> None:
     """Add the counts of some entries, or with a ``sign`` of -1 subtract them."""
-    fields, passing_us = (len(counts) - len(terms)) // 2, pass_us(entries)
-    for field in range(fields):
+    passing_us = pass_us(entries)
+    for at, field in enumerate(fields):
         spend(3 * passing_us)
         texts = [entry[field] for entry in entries if entry[field]]
-        counts[field] += sign * len(texts)
-        counts[fields + field] += sign * sum(map(length_of, texts))
-    for at, (field, word) in enumerate(terms, 2 * fields):
+        counts[at] += sign * len(texts)
+        counts[len(fields) + at] += sign * sum(map(length_of, texts))
+    for at, (field, word) in enumerate(terms, 2 * len(fields)):
         spend(passing_us)
         needle = f" {word} "
         counts[at] += sign * sum(needle in entry[field] for entry in entries)
@@ -134,9 +160,10 @@ class Statistics:
             characters -= self._toggle(int(self._unaligned[0])) + 16
             self._unaligned = self._unaligned[1:]
 
-    def counts(self, terms: Iterable[Term]) -> list[int]:
+    def counts(self, fields: range, terms: Iterable[Term]) -> list[int]:
         """Return the counts of the counted rows."""
-        return [*self._documents, *self._lengths, *map(self.frequency, terms)]
+        part = slice(fields.start, fields.stop)
+        return [*self._documents[part], *self._lengths[part], *map(self.frequency, terms)]
 
     def unaligned(self) -> tuple[list[Entry], list[Entry]]:
         """Return the entries that the counts lack for the last mask, and those in excess."""

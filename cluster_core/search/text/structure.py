@@ -2,14 +2,17 @@
 
 It keeps every entry in a list by row. The rows below a boundary are also in tantivy; a search scans
 the rest. A saved copy holds the entries alone, and loading it indexes them again without analysis.
+
+With a secondary analyzer, an entry has a second field for each property. In the copy of an earlier
+release they are missing, so they match nothing until the index has been renewed.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import compress
+from itertools import chain, compress
 from pathlib import Path
 from typing import ClassVar, Final, NamedTuple
 
@@ -17,20 +20,28 @@ import msgspec
 import numpy as np
 
 from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.common.time_slice import in_chunks
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition
-from cluster_core.search.structure import Hits
-from cluster_core.search.text.analyzers import analyzer_named
+from cluster_core.search.structure import NO_COUNTS, Counts, Hits
+from cluster_core.search.text.analyzers import Analyzer, analyzer_named
 from cluster_core.search.text.candidates import CandidateSearch
 from cluster_core.search.text.config import ANALYZER, text_config
 from cluster_core.search.text.entries import GAP, Entry, length_of, pack, unpack
+from cluster_core.search.text.fuzzy import BLENDED_WORDS, similar_words
 from cluster_core.search.text.inverted_index import InvertedIndex, Reader, Translation
 from cluster_core.search.text.loads import CALL_MAX, load_of
 from cluster_core.search.text.parser import parse_query
-from cluster_core.search.text.query import TextQuery
+from cluster_core.search.text.query import Fuzzy, Term, TextQuery
 from cluster_core.search.text.scoring import score
-from cluster_core.search.text.statistics import Statistics, Weights, add_counts, weights_of
+from cluster_core.search.text.statistics import (
+    Statistics,
+    Weights,
+    add_counts,
+    terms_in,
+    weights_of,
+)
 from cluster_core.search.workers import Spend, unmetered
 
 __all__ = ["TextStructure"]
@@ -54,10 +65,12 @@ TOLERANCE: Final = 1.01
 _AUTOMATON_US: Final = 5_000
 """Compiling a pattern or a fuzzy word can take tens of milliseconds, however small the index."""
 _CANDIDATE_BYTES: Final = 160
+_ROW_WORDS: Final = 8
+"""Fetching a row from tantivy takes as long as testing this many words."""
 _LOCKED_ROWS: Final = 128
 _FILE: Final = "entries"
 _FILE_VERSION: Final = 2
-"""Raise it when an analyzer's output changes, so that saved copies are rebuilt."""
+"""A copy's version is this plus the revision of its analyzer. All have the same layout."""
 _FRAME_ROWS: Final = 4096
 _FRAME_CHARACTERS: Final = 1 << 20
 """A frame of a saved copy ends at either size. Only one is in memory at a time."""
@@ -74,25 +87,31 @@ class TextStructure:
     """Implements :class:`cluster_core.search.structure.Structure` for text."""
 
     saves_maintenance: ClassVar = False
-    is_stale = False
 
     def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
         self._properties = tuple(properties)
         name = text_config(config)[ANALYZER]
-        self._analyzer = analyzer_named(name)
-        self._header = msgspec.msgpack.encode([_FILE_VERSION, name, self._properties])
+        analyzer, count = analyzer_named(name), len(properties)
+        self._analyzers = [analyzer, analyzer.secondary] if analyzer.secondary else [analyzer]
+        self._groups = [range(at * count, (at + 1) * count) for at in range(len(self._analyzers))]
+        """The fields of each analyzer."""
+        self._field_count = count * len(self._analyzers)
+        versions = range(1, _FILE_VERSION + analyzer.revision + 1)
+        self._headers = [msgspec.msgpack.encode([it, name, self._properties]) for it in versions]
+        """Those of its saved copies in each release. The last one is current."""
+        self.is_stale = False
         self._index: InvertedIndex | None = None
         self._indexed = _Indexed(None, 0)
         self._lock = threading.Lock()  # Guards changes to what follows.
         self._entries: list[Entry | None] = []
-        self._statistics = Statistics(len(properties), self._entries)
+        self._statistics = Statistics(self._field_count, self._entries)
         self._removed: list[int] = []
         self._live_rows = self._characters = 0
 
     @property
     def size_bytes(self) -> int:
         """An estimate, since tantivy does not report its memory."""
-        objects = self._live_rows * (56 + 50 * len(self._properties)) + 10 * len(self._entries)
+        objects = self._live_rows * (56 + 50 * self._field_count) + 10 * len(self._entries)
         return objects + self._characters * 3 // 2 + 110 * self._statistics.vocabulary_size
 
     @property
@@ -104,18 +123,9 @@ class TextStructure:
         return changes + self._statistics.backlog
 
     def entry_of(self, properties: Mapping[str, Value]) -> Entry | None:
-        entry = tuple([self._packed(properties.get(name)) for name in self._properties])
+        values = [properties.get(name) for name in self._properties]
+        entry = tuple([_packed(value, it) for it in self._analyzers for value in values])
         return entry if any(entry) else None
-
-    def _packed(self, value: Value) -> str:
-        words: list[str] = []
-        for item in value if isinstance(value, list | tuple) else (value,):
-            if isinstance(item, str):
-                if words:
-                    words.append(GAP)
-                words += self._analyzer.words(item)
-        text = pack(words)
-        return text if length_of(text) else ""
 
     def parse(
         self, query: Value, analyzer: str | None = None, where: Sequence[Condition] = ()
@@ -123,8 +133,9 @@ class TextStructure:
         """Parse a query, with another analyzer than the index's if one is named."""
         if not isinstance(query, str):
             raise InvalidRequest("A full-text query must be a string.")
-        chosen = self._analyzer if analyzer is None else analyzer_named(analyzer)
-        return parse_query(query, self._properties, chosen)
+        chosen = self._analyzers[0] if analyzer is None else analyzer_named(analyzer)
+        analyzers = [chosen, chosen.secondary or chosen][: len(self._analyzers)]
+        return parse_query(query, self._properties, analyzers)
 
     def add(self, first_row: int, entries: Sequence[Entry | None]) -> None:
         for at in range(0, len(entries), _LOCKED_ROWS):
@@ -166,7 +177,7 @@ class TextStructure:
             end += 1
             if characters >= STEP_CHARACTERS:
                 break
-        self._index = self._index or InvertedIndex(len(self._properties))
+        self._index = self._index or InvertedIndex(self._field_count)
         self._indexed = _Indexed(self._index.update(added, removed, lengths), end)
         with self._lock:
             del self._removed[: len(removed)]
@@ -192,23 +203,76 @@ class TextStructure:
         candidates = self._live_rows
         if load.fits and limit is not None:
             candidates = min(candidates, limit + len(self._entries) - self._indexed.end)
-        return min(load.size_bytes, CALL_MAX.size_bytes) + _CANDIDATE_BYTES * candidates
+        listed = 8 * self._statistics.vocabulary_size * bool(query.fuzzy)
+        return min(load.size_bytes, CALL_MAX.size_bytes) + _CANDIDATE_BYTES * candidates + listed
 
     def counts(
         self, query: TextQuery, is_visible: Array, extra: Sequence[Entry], spend: Spend = unmetered
-    ) -> list[int]:
+    ) -> Counts:
+        return self._counts(
+            query, self._similar(query, is_visible, extra, spend), is_visible, extra, spend
+        )
+
+    def _similar(
+        self, query: TextQuery, is_visible: Array, extra: Sequence[Entry], spend: Spend
+    ) -> dict[Fuzzy, dict[str, float]]:
+        """Return at least the visible words that each fuzzy word matches."""
+        found = {}
+        for clause in dict.fromkeys(query.fuzzy):
+            words = chain(self._words_near(clause, is_visible), _words_of(extra, clause.field))
+            found[clause] = similar_words(clause, words, spend)
+        return found
+
+    def _words_near(self, clause: Fuzzy, is_visible: Array) -> Iterator[str]:
+        """Return the words of the rows that may match, or the vocabulary if that is shorter."""
+        (reader, end), field, count = self._indexed, clause.field, len(self._entries)
+        row_words = self._statistics.average_lengths()[field] + _ROW_WORDS
+        limit = int(self._statistics.distinct_words(field) / row_words) - (count - end)
+        if reader is None or (rows := reader.rows_with(clause, limit)) is None:
+            return self._vocabulary(is_visible, field)
+        return _words_of(map(self._entries.__getitem__, chain(rows, range(end, count))), field)
+
+    def _counts(
+        self,
+        query: TextQuery,
+        similar: Mapping[Fuzzy, Mapping[str, float]],
+        is_visible: Array,
+        extra: Sequence[Entry],
+        spend: Spend,
+    ) -> Counts:
         if not query.terms:
-            return []
+            return NO_COUNTS
+        count = partial(self._count, is_visible, extra, spend)
+        counts = Counts([], [], [])
+        for fields, numbers in zip(self._groups, (counts.primary, counts.secondary), strict=False):
+            numbers.extend(count(fields, terms_in(query, fields)))
+        for clause in query.fuzzy:
+            counts.expansions.append(closest := dict[str, int]())
+            for words in in_chunks(list(similar[clause]), BLENDED_WORDS):
+                frequencies = count(range(0), [Term(clause.field, word) for word in words])
+                closest.update(compress(zip(words, frequencies, strict=True), frequencies))
+                if len(closest) >= BLENDED_WORDS:
+                    break
+        return counts
+
+    def _count(
+        self,
+        is_visible: Array,
+        extra: Sequence[Entry],
+        spend: Spend,
+        fields: range,
+        terms: list[Term],
+    ) -> list[int]:
         statistics = self._statistics
         with self._lock:
             statistics.follow(is_visible)
             statistics.align(ALIGN_CHARACTERS)
-            counts = statistics.counts(query.terms)
+            counts = statistics.counts(fields, terms)
             lacking, excess = statistics.unaligned() if statistics.backlog else ([], [])
         if lacking or extra:
-            add_counts(counts, query.terms, [*lacking, *extra], 1, spend)
+            add_counts(counts, fields, terms, [*lacking, *extra], 1, spend)
         if excess:
-            add_counts(counts, query.terms, excess, -1, spend)
+            add_counts(counts, fields, terms, excess, -1, spend)
         return counts
 
     def search(
@@ -218,21 +282,28 @@ class TextStructure:
         is_visible: Array,
         extra: Sequence[Entry],
         spend: Spend = unmetered,
-        totals: Sequence[int] = (),
+        totals: Counts = NO_COUNTS,
     ) -> Hits:
         if limit == 0:
             return Hits(EMPTY, np.zeros(0))
-        if totals and len(totals) != 2 * len(self._properties) + len(query.terms):
-            raise InvalidRequest("The statistics are those of another full-text query.")
         (reader, end), visible = self._indexed, is_visible.data
-        weights = weights_of(query.terms, totals or self.counts(query, is_visible, extra, spend))
+        counts, similar = totals, self._similar(query, is_visible, extra, spend)
+        needed = True, len(self._groups) > 1, bool(query.fuzzy)
+        if not all(compress(totals, needed)):  # There are none, or only those of 0.5.0.
+            own = self._counts(query, similar, is_visible, extra, spend)
+            counts = Counts(
+                totals.primary or own.primary,
+                totals.secondary or own.secondary,
+                totals.expansions or own.expansions,
+            )
+        weights = weights_of(query, self._groups, counts)
         recent = list(compress(range(end, len(self._entries)), visible[end:]))
         if reader is None:
             return self._best(query, weights, limit, recent, extra, spend)
-        translation = Translation(weights, partial(self._vocabulary, is_visible), spend)
+        translation = Translation(weights, partial(self._vocabulary, is_visible), similar, spend)
         ranking = CandidateSearch(reader, end, self._statistics, translation).ranking(query.root)
         count = reader.size if reader.size <= SMALL_INDEX else 1024 if limit is None else limit + 6
-        if totals:  # most rows may be those of partitions that other servers search
+        if totals.primary:  # most rows may be those of partitions that other servers search
             count = count * self._live_rows // max(int(np.count_nonzero(is_visible)), 1) or count
         while True:
             spend(min(count, reader.size))
@@ -251,9 +322,7 @@ class TextStructure:
             self._statistics.follow(is_visible)
             words, uncounted = self._statistics.vocabulary(field)
         yield from words
-        for row in uncounted:
-            if entry := self._entries[row]:
-                yield from unpack(entry[field])
+        yield from _words_of(map(self._entries.__getitem__, uncounted), field)
 
     def _best(
         self,
@@ -265,7 +334,7 @@ class TextStructure:
         spend: Spend,
     ) -> Hits:
         """Score ascending rows and extra entries. Of equal scores, the lower row comes first."""
-        nothing = ("",) * len(self._properties)
+        nothing = ("",) * self._field_count
         entries = [self._entries[row] or nothing for row in rows]
         if extra:
             entries += extra
@@ -280,7 +349,7 @@ class TextStructure:
     def save(self, folder: Path) -> None:
         entries = self._entries.copy()
         with (folder / _FILE).open("wb") as file:
-            file.write(self._header)
+            file.write(self._headers[-1])
             for part in _frames(entries):
                 frame = msgspec.msgpack.encode(part)
                 file.writelines((len(frame).to_bytes(8, "big"), frame))
@@ -289,14 +358,35 @@ class TextStructure:
         decoder = msgspec.msgpack.Decoder(list[Entry | None])
         try:
             with (folder / _FILE).open("rb") as file:
-                if file.read(len(self._header)) != self._header:
+                if (header := file.read(len(self._headers[-1]))) not in self._headers:
                     raise ValueError("The saved full-text index has another format or definition.")
+                self.is_stale = header != self._headers[-1]
                 size = (folder / _FILE).stat().st_size
                 while (row := len(self._entries)) < row_count:
                     frame = file.read(min(int.from_bytes(file.read(8), "big"), size))
-                    self.add(row, decoder.decode(frame)[: row_count - row])
+                    entries = decoder.decode(frame)[: row_count - row]
+                    if self.is_stale:
+                        entries = [
+                            it and it + ("",) * (self._field_count - len(it)) for it in entries
+                        ]
+                    self.add(row, entries)
         except (OSError, msgspec.DecodeError) as error:
             raise ValueError(f"The saved full-text index is unusable: {error}") from error
+
+
+def _packed(value: Value, analyzer: Analyzer) -> str:
+    words: list[str] = []
+    for item in value if isinstance(value, list | tuple) else (value,):
+        if isinstance(item, str):
+            if words:
+                words.append(GAP)
+            words += analyzer.words(item)
+    text = pack(words)
+    return text if length_of(text) else ""
+
+
+def _words_of(entries: Iterable[Entry | None], field: int) -> Iterator[str]:
+    return chain.from_iterable(unpack(entry[field]) for entry in entries if entry)
 
 
 def _frames(entries: list[Entry | None]) -> Iterator[list[Entry | None]]:

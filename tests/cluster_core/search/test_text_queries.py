@@ -155,6 +155,94 @@ def test_closer_fuzzy_words_score_higher():
     assert list(search(structure, "hanks~2")) == [2, 1, 0]
 
 
+NAMES = [
+    "Linda Young Foundation annual report",
+    "Linda Young",
+    "Lynda Yong",
+    "Lynda Yong Ltd",
+    "Al",
+]
+FUZZY_SCORES = {
+    "Lindx~2 AND Yoxng~2": {1: 0.70308, 2: 0.59322, 3: 0.50541, 0: 0.46218},
+    "lynda~": {2: 0.43942, 3: 0.37438, 1: 0.35154, 0: 0.23109},
+    "xy~2": {4: 0.0},
+}
+
+
+@pytest.mark.parametrize("text", FUZZY_SCORES)
+def test_fuzzy_words_score_as_in_neo4j(text):
+    found = search(indexed([{"a": name} for name in NAMES]), text)
+    assert found == pytest.approx(FUZZY_SCORES[text], abs=1e-5)
+    assert list(found) == list(FUZZY_SCORES[text])
+
+
+def test_a_rare_misspelling_ranks_below_the_word_itself():
+    structure = indexed([{"a": name} for name in ["Lynda", *["Linda"] * 7]])
+    assert list(search(structure, "linda~")) == [*range(1, 8), 0]
+
+
+FOUND = {
+    "arabic": [("واليوم", "اليوم"), ("أحمد", "احم*")],
+    "armenian": [("քաղաքներ", "քաղաք")],
+    "basque": [("mendian", "mendiak")],
+    "brazilian": [
+        ("São Paulo", "sao"),
+        ("informações", "informacao"),
+        ("informação", "informacao"),
+    ],
+    "catalan": [("l'estació", "estació"), ("estació", "l'est*")],
+    "classic": [("U.S.A.", "usa"), ("XL-500", "xl-5*"), ("Ada's", "ada"), ("AT&T", "at&*")],
+    "czech": [("hradech", "hrad")],
+    "dutch": [("goede", "goed"), ("kinderen", "kind"), ("wél", "wel")],
+    "french": [
+        *(("Hôtel", query) for query in ("hotel", "hotels", "hot*", "h?tel", "hotle~1", "l'hot*")),
+        ("L’école des élèves", '"ecole des eleves"'),
+        ("théâtre", "theatre"),
+    ],
+    "german": [
+        *(("Müller", query) for query in ("Müll*", "mül*", "Mueller", "Muel*", "M?ll", "Mülk~1")),
+        ("Straße", "Straß*"),
+        ("natürlich", "natürl*"),
+    ],
+    "greek": [("Αθήνα", "Αθή*"), ("ίδιο", "ιδιο")],
+    "hindi": [("हिन्दी", "हिंदी"), ("किताबें", "किताब")],
+    "indonesian": [("membaca", "baca")],
+    "irish": [("na nOileán", "oileán"), ("b'fhéidir", "féidir")],
+    "italian": [("italiani", "italiano"), ("coll'amico", "amico"), ("università", "universit*")],
+    "lithuanian": [("miestuose", "miestas")],
+    "persian": [("کتاب\u200cها", "كتاب")],
+    "portuguese": [("informação", "informacao"), ("dias", "dia"), ("bons", "bom")],
+    "spanish": [("García", "garcia"), ("ciudades", "ciudad"), ("habitación", "habitac*")],
+    "turkish": [("Ankara’ya", "ankara")],
+    "unicode_whitespace": [("a\u2003B", "B")],
+}
+"""Texts, and a query by which Neo4j finds each. ``tests/oracle/test_full_text.py`` confirms it."""
+
+
+@pytest.mark.parametrize("analyzer", FOUND)
+def test_a_text_is_found_as_in_neo4j(analyzer):
+    texts = [{"a": text} for text, _ in FOUND[analyzer]]
+    structure = indexed([*texts, {"a": "zzz"}], analyzer, maintained=False)
+    for row, (_, query) in enumerate(FOUND[analyzer]):
+        assert search(structure, query).keys() & {row, len(texts)} == {row}, query
+
+
+def test_a_word_matches_by_either_stemmer_and_scores_once():
+    structure = indexed([{"a": "hablamos"}, {"a": "García"}, {"a": "año"}, {"a": "Sol"}], "spanish")
+    assert list(search(structure, "hablar")) == [0]
+    assert sorted(search(structure, "* -garcia -hablar")) == [2, 3]
+    assert search(structure, "ano") == {}
+    assert search(structure, "sol") == {3: pytest.approx(np.log(1 + 3.5 / 1.5) / 2.2)}
+    assert search(structure, "s*") == {3: 1}
+    assert list(search(structure, "garci", "whitespace")) == [1]
+
+
+def test_a_secondary_analyzer_makes_no_query_invalid():
+    structure = indexed([{"a": "été"}], "french")
+    for text in ("/[z-é]t.?/", "été " * 1024, "ét* " * 64):
+        assert list(search(structure, text)) == [0]
+
+
 def test_stop_words_are_left_out_of_queries_but_keep_their_position():
     structure = indexed([{"a": "king of Spain"}, {"a": "king Spain"}], "english")
     assert search(structure, "the of") == {}
@@ -207,6 +295,7 @@ def test_a_keyword_keeps_its_spaces_and_case():
         ("whitespace", "A-b\x01c.", "A-b c."),
         ("cjk", "東京都 ＡＢ 京", "東京 京都 ab 京"),
         ("email", "Ada@example.org, http://a.b/c.", "ada@example.org http://a.b/c"),
+        ("classic", "AT&T's I.B.M. wi-fi a1-b-c3 a.b@c.org", "at&t s ibm wi fi a1-b-c3 a.b@c.org"),
         ("french", "l'avion et chevaux", f"avion {GAP} cheval"),
         ("german", "die Häuser", f"{GAP} haus"),
     ],

@@ -5,10 +5,12 @@ import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
 
+import msgspec
 import numpy as np
 import pytest
 
-from cluster_core.search.text import TextStructure, inverted_index, loads
+from cluster_core.search.structure import Counts, sum_of
+from cluster_core.search.text import TextStructure, candidates, fuzzy, inverted_index, loads
 from cluster_core.search.text import structure as module
 from cluster_core.search.workers import INLINE_US_MAX
 
@@ -20,16 +22,16 @@ WORDS = [
 FREQUENCIES = [1 / rank for rank in range(1, len(WORDS) + 1)]
 
 
-def new():
-    return TextStructure(["a", "b"], {"fulltext.analyzer": "standard"})
+def new(analyzer="standard"):
+    return TextStructure(["a", "b"], {"fulltext.analyzer": analyzer})
 
 
 def phrase(rng, count):
     return " ".join(rng.choices(WORDS, FREQUENCIES, k=count))
 
 
-def random_entries(rng, count):
-    structure, entries = new(), []
+def random_entries(rng, count, analyzer="standard"):
+    structure, entries = new(analyzer), []
     while len(entries) < count:
         document = {"a": phrase(rng, rng.choice([0, 2, 5, 9, 90]))}
         if rng.random() < 0.3:
@@ -74,11 +76,13 @@ def test_results_depend_only_on_the_visible_entries(seed, is_divided, monkeypatc
         monkeypatch.setattr(loads, "_AUTOMATON_BYTES_MAX", 30_000)
         monkeypatch.setattr(loads, "_REGEX_SIZE_MAX", 9)
         monkeypatch.setattr(inverted_index, "_LISTED_WORDS_MAX", 8)
+        monkeypatch.setattr(candidates, "_EXPANDED_WORDS_MAX", 12)
     monkeypatch.setattr(module, "SMALL_INDEX", 0)
     rng = random.Random(seed)
-    entries = random_entries(rng, 240)
+    analyzer = ("standard", "french", "standard")[seed]
+    entries = random_entries(rng, 240, analyzer)
     is_visible = np.array([rng.random() < (0.9, 0.5, 0.15)[seed] for _ in entries[:230]])
-    library, exact = new(), new()
+    library, exact = new(analyzer), new(analyzer)
     for row in range(0, 240, 20):
         library.add(row, entries[row : row + 20])
         library.remove(np.flatnonzero(~is_visible[:row])[::3])
@@ -122,21 +126,34 @@ def test_maintenance_completes_a_large_correction_of_the_statistics(monkeypatch)
     assert scores(structure, "ba", is_visible) == expected
 
 
-def test_parts_of_an_index_score_like_the_whole_with_the_sum_of_their_counts():
-    rng, whole, parts = random.Random(0), new(), [new(), new()]
-    entries, is_visible = random_entries(rng, 80), np.ones(80, bool)
+@pytest.mark.parametrize("analyzer", ["standard", "french"])
+def test_parts_of_an_index_score_like_the_whole_with_the_sum_of_their_counts(analyzer, monkeypatch):
+    for owner in (module, fuzzy):
+        monkeypatch.setattr(owner, "BLENDED_WORDS", 3)
+    rng, whole, parts = random.Random(0), new(analyzer), [new(analyzer), new(analyzer)]
+    entries, is_visible = random_entries(rng, 80, analyzer), np.ones(80, bool)
     for structure, some in zip([whole, *parts], [entries, entries[:50], entries[50:]], strict=True):
         structure.add(0, some)
         drain(structure)
     for text in [random_query(rng) for _ in range(20)]:
         query, found = whole.parse(text), {}
-        totals = list(
-            map(sum, zip(*(it.counts(query, is_visible, []) for it in parts), strict=True))
-        )
+        totals = sum_of([it.counts(query, is_visible, []) for it in parts])
         for part, first in zip(parts, (0, 50), strict=True):
             rows, values = part.search(query, None, is_visible, [], totals=totals)
             found.update(zip((rows + first).tolist(), values.tolist(), strict=True))
         assert found == scores(whole, text, is_visible), text
+
+
+def test_the_counts_of_a_server_of_the_previous_release_still_fit():
+    structure, is_visible = new("french"), np.ones(2, bool)
+    structure.add(0, [structure.entry_of({"a": text}) for text in ("Hôtel Linda", "gare")])
+    query = structure.parse("hotel lindx~1")
+    own = structure.counts(query, is_visible, [])
+    theirs = Counts([2, 0, 3, 0, 0, 0, 0, 0], [], [])  # as 0.5.0 counts the same rows
+    assert own.primary == theirs.primary
+    assert sum_of([own, theirs])[1:] == own[1:]
+    hits = structure.search(query, None, is_visible, [], totals=theirs)
+    assert {0: hits.scores.item()} == scores(structure, "hotel lindx~1", is_visible)
 
 
 def test_a_search_without_a_limit_returns_every_match_and_removal_frees_memory():
@@ -205,9 +222,26 @@ def test_saving_long_texts_takes_little_memory(tmp_path):
     assert loaded._entries == structure._entries
 
 
-def test_a_copy_with_the_words_of_an_earlier_tokenizer_is_refused(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("version", "analyzer", "is_stale"),
+    [(1, "standard", True), (2, "standard", False), (2, "turkish", True), (2, "french", True)],
+)
+def test_a_copy_with_an_earlier_analysis_answers_but_is_stale(
+    tmp_path, version, analyzer, is_stale
+):
+    frame = msgspec.msgpack.encode([[" paris ", ""], None, [" lyon ", " lyon "]])
+    header = msgspec.msgpack.encode([version, analyzer, ["a", "b"]])
+    (tmp_path / "entries").write_bytes(header + len(frame).to_bytes(8, "big") + frame)
+    (structure := new(analyzer)).load(tmp_path, 3)
+    structure.add(3, [structure.entry_of({"a": "Lyon"})])
+    structure.maintain()
+    assert structure.is_stale == is_stale
+    assert sorted(scores(structure, "lyon", np.arange(4) != 1)) == [2, 3]
+
+
+def test_a_copy_of_a_later_release_is_refused(tmp_path, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(module, "_FILE_VERSION", 1)
+        patch.setattr(module, "_FILE_VERSION", 3)
         new().save(tmp_path)
     with pytest.raises(ValueError, match="another format"):
         new().load(tmp_path, 0)
@@ -241,20 +275,51 @@ def test_no_automaton_is_built_for_a_long_word_of_many_scripts(suffix, monkeypat
 
 
 def test_many_fuzzy_words_are_searched_in_calls_that_fit_the_charged_memory(monkeypatch):
-    words = [f"{'longword' * 4}{number}" for number in range(10, 26)]
+    words = [f"longword{number}" for number in range(10, 26)]
     structure, sizes = new(), []
     structure.add(0, [structure.entry_of({"b": text}) for text in (words[0], " ".join(words))])
     structure.maintain()
+    monkeypatch.setattr(loads, "CALL_MAX", loads.Load(1e9, 40 * loads._TERM_BYTES))
     monkeypatch.setattr(inverted_index, "Query", spy := Mock(wraps=inverted_index.Query))
     search = inverted_index.Reader.scores
 
     def recorded(*arguments):
-        sizes.append(sum(call.args[3] == 2 for call in spy.fuzzy_term_query.call_args_list))
+        sizes.append(spy.term_query.call_count)
         spy.reset_mock()
         return search(*arguments)
 
     monkeypatch.setattr(inverted_index.Reader, "scores", recorded)
     text = " AND ".join(f"{word}~2" for word in words)
     assert list(scores(structure, text, np.ones(2, bool))) == [1, 0]
-    assert sum(sizes) == 32 > max(sizes)
-    assert max(sizes) << 20 < structure.working_bytes(structure.parse(text), 10) < 33 << 20
+    assert (sum(sizes), max(sizes)) == (16 * 16, 32)
+    assert (
+        max(sizes) * loads._TERM_BYTES
+        < structure.working_bytes(structure.parse(text), 10)
+        < 33 << 20
+    )
+
+
+def test_a_rare_fuzzy_word_is_expanded_without_a_pass_over_the_vocabulary(monkeypatch):
+    structure, is_visible = new(), np.arange(204) != 201
+    texts = [*(f"w{row:03}" for row in range(200)), "linda young", "lindy", "lynda", "lnida"]
+    entries = [structure.entry_of({"a": text}) for text in texts]
+    structure.add(0, entries[:203])
+    drain(structure)
+    structure.add(203, entries[203:])
+    (exact := new()).add(0, entries)
+    extra = [structure.entry_of({"a": "linde"})]
+    assert scores(structure, "w00x~2", is_visible) == scores(exact, "w00x~2", is_visible)
+    monkeypatch.setattr(structure, "_vocabulary", Mock(side_effect=AssertionError))
+    found = scores(structure, "a:linda~1", is_visible, extra=extra)
+    assert found == scores(exact, "a:linda~1", is_visible, extra=extra)
+    assert sorted(found) == [~0, 200, 202, 203]
+
+
+def test_a_fuzzy_search_scores_only_its_best_candidates(monkeypatch):
+    structure = new()
+    texts = [f"linda {'x ' * (row % 30)}" for row in range(300)]
+    structure.add(0, [structure.entry_of({"a": text}) for text in texts])
+    drain(structure)
+    monkeypatch.setattr(module, "score", spy := Mock(wraps=module.score))
+    assert [row % 30 for row in scores(structure, "lindx~2", np.ones(300, bool), 3)] == [0] * 3
+    assert sum(len(call.args[1]) for call in spy.call_args_list) < 100

@@ -33,7 +33,8 @@ async def test_a_search_that_overruns_its_estimate_starts_again_in_a_thread():
 
 
 @pytest.mark.parametrize("query", ['"' + "la " * 50 + '"~9999', "*x?", "wxyz~"])
-async def test_a_cancelled_search_stops_at_its_next_step(query):
+async def test_a_cancelled_search_stops_at_its_next_step(query, monkeypatch):
+    monkeypatch.setattr("cluster_core.search.text.fuzzy._WORDS_PER_CALL", 2)
     workers, steps = Workers(has_threads=True), []
     search = searching(" ".join(f"la w{number}" for number in range(500)), query)
     is_running, is_cancelled, has_ended = (threading.Event() for _ in range(3))

@@ -20,6 +20,7 @@ from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.errors import TooLarge
 from cluster_core.search import vector_space
+from cluster_core.search.text import ANALYZERS
 from tests.simulation.clients.search import INDEXES
 from tests.simulation.harness.pair import Pair
 from tests.simulation.runs import run
@@ -189,6 +190,38 @@ def test_a_renewal_catches_up_and_serves_recent_snapshots_when_it_takes_over():
             assert await searched(node, as_of=past) == [1, 2, 3, 4]
             assert builds(node) == before
 
+    play_searched(scenario, 0, nodes=1)
+
+
+def test_an_index_of_an_earlier_analysis_answers_until_it_is_renewed(monkeypatch):
+    french = ANALYZERS["french"]
+
+    async def found(node):
+        return [(await cypher(node, WORDS, **given(word=it))).rows for it in ("hôtel", "hotel")]
+
+    async def scenario(world):
+        (node,) = world.nodes
+        await settle(world, AT_HOME_S)
+        await cypher(node, "CREATE (:Doc {text: 'Hôtel'})")
+        options = "OPTIONS {indexConfig: {`fulltext.analyzer`: 'french'}}"
+        await cypher(node, f"{INDEXES['words']} {options}")
+        await asyncio.sleep(SAVED_S)
+        monkeypatch.setitem(ANALYZERS, "french", french)
+        with held(LocalIndex, "_built") as calls:
+            for count in (1, 2):  # a restart in between does not end the renewal
+                await node.crash()
+                await restart(world, node)
+                await world.until(lambda count=count: len(calls) == count, 10, "the renewal")
+                await cypher(node, "CREATE (:Doc {text: 'gare'})")
+                await asyncio.sleep(SAVED_S)
+                assert await found(node) == [[[1]], [[0]]]
+        await asyncio.sleep(2 * SAVED_S)
+        assert await found(node) == [[[1]], [[1]]]
+        await node.crash()
+        await restart(world, node)
+        assert (await found(node), builds(node)) == ([[[1]], [[1]]], 0)
+
+    monkeypatch.setitem(ANALYZERS, "french", replace(french, secondary=None, revision=0))
     play_searched(scenario, 0, nodes=1)
 
 

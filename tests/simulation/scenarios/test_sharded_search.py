@@ -27,7 +27,17 @@ from tests.simulation.schedules.steps import AT_HOME_S, IDLE, held, named, settl
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow, pytest.mark.full]
 
-TEXTS = ["w0", "w1 w7 w20", '"w0 w1"~2', "+w2 -w3 w1*", "w11~1^3 w4", "/w2./", "absent", "*:*"]
+TEXTS = [
+    "w0",
+    "w1 w7 w20",
+    '"w0 w1"~2',
+    "+w2 -w3 w1*",
+    "w11~1^3 w4",
+    "x1~2",
+    "/w2./",
+    "absent",
+    "*:*",
+]
 REPLACED_S = local_index.REPLACE_AFTER_S + 2 * SAVED_S
 NEAR = "CALL db.index.vector.queryNodes('near', $k, $v) YIELD node, score RETURN node.x, score"
 RUNNING = (

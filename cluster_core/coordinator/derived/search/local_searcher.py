@@ -10,7 +10,7 @@ from cluster_core.columns.arrays import EMPTY
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.search.local_index import Content
-from cluster_core.search.structure import Hits
+from cluster_core.search.structure import NO_COUNTS, Counts, Hits
 from cluster_core.search.workers import Workers
 
 __all__ = ["EXTRA_US", "LocalSearcher"]
@@ -42,12 +42,12 @@ class LocalSearcher:
     def restrict(self, chosen: list[Partition], partitions: Partitions) -> None:
         self._is_visible = self._rows.within(self._is_visible, chosen, partitions)
 
-    async def counts(self, query: Any) -> list[int]:
+    async def counts(self, query: Any) -> Counts:
         count = partial(self.structure.counts, query, self._is_visible, ())
         return await self._workers.search(count, self.structure.cost(query, 1))
 
     async def best(
-        self, query: Any, limit: int, extra: Sequence[Any], totals: Sequence[int] = ()
+        self, query: Any, limit: int, extra: Sequence[Any], totals: Counts = NO_COUNTS
     ) -> Hits:
         structure = self.structure
         cost_us = structure.cost(query, limit) + EXTRA_US * len(extra)

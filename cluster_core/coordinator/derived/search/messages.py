@@ -37,6 +37,9 @@ class SearchRequest(msgspec.Struct, array_like=True, frozen=True):
     timeout_ms: Milliseconds
     where: list[Condition] = []
     """No index has filter properties while a server that would ignore this is a member."""
+    secondary: list[_Count] = []
+    expansions: list[dict[str, _Count]] = []
+    """The rest of the statistics. A server of 0.5.0 neither sends nor needs them."""
 
     def __post_init__(self) -> None:
         if not 0 <= self.point.timestamp < TIMESTAMP_MAX:
@@ -50,11 +53,14 @@ class SearchAnswer(msgspec.Struct, array_like=True, frozen=True):
     identities: bytes = b""
     """Those of the hits, concatenated."""
     scores: list[float] = []
+    secondary: list[_Count] = []
+    expansions: list[dict[str, _Count]] = []
 
     @property
     def size_bytes(self) -> int:
         """The size of its ids and numbers, without framing."""
-        return len(self.identities) + 8 * (len(self.scores) + len(self.counts))
+        counts = len(self.counts) + len(self.secondary) + sum(map(len, self.expansions))
+        return len(self.identities) + 8 * (len(self.scores) + counts)
 
 
 SEARCH: Final = Method(

@@ -10,8 +10,8 @@ statement times out. The error is ``too_large`` only if the index fits on none o
 ``unavailable`` if one is down or building. A holder charges a search to its own memory budget. It
 pins no rows between requests, so a late page of a stream may need an index of the old snapshot.
 
-Prefixes, patterns and fuzzy words have a constant score, and need no statistics. Equal scores are
-ordered by id, but which of them make a limit depends on the holders.
+Prefixes and patterns have a constant score, and need no statistics. Equal scores are ordered by id,
+but which of them make a limit depends on the holders.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from cluster_core.cypher.store import IndexQuery
 from cluster_core.errors import InvalidRequest, OutcomeUnknown, TooLarge, Unavailable
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.host import ReadPoint
-from cluster_core.search.structure import Hits, Structure
+from cluster_core.search.structure import NO_COUNTS, Counts, Hits, Structure, sum_of
 
 __all__ = ["ShardedSearcher", "serve"]
 
@@ -78,7 +78,7 @@ class ShardedSearcher:
         self._keep = keep
         self._traffic = traffic
         self._hidden: Collection[bytes] = ()
-        self._totals: list[int] | None = None
+        self._totals: Counts | None = None
         self._suspects: set[NodeId] = set()
         self._rows: dict[bytes, int] = {}
         self._identities: list[bytes] = []
@@ -94,9 +94,10 @@ class ShardedSearcher:
         workers, extra_us = self._searches.workers, EXTRA_US * len(extra)
         if (totals := self._totals) is None:
             count = partial(self.structure.counts, query, _NO_ROWS, extra)
-            if totals := await workers.search(count, extra_us):
-                parts = [answer.counts for answer in await self._scatter(0, []) if answer.counts]
-                totals = list(map(sum, zip(totals, *parts, strict=True)))
+            if (totals := await workers.search(count, extra_us)).primary:
+                answers = await self._scatter(0, NO_COUNTS)
+                parts = [Counts(it.counts, it.secondary, it.expansions) for it in answers]
+                totals = sum_of([totals, *parts])
             self._totals = totals
         answers, own = await self._scatter(limit, totals), _NO_HITS
         if extra:
@@ -124,7 +125,7 @@ class ShardedSearcher:
             self._identities.append(identity)
         return row
 
-    async def _scatter(self, limit: int, totals: list[int]) -> list[SearchAnswer]:
+    async def _scatter(self, limit: int, totals: Counts) -> list[SearchAnswer]:
         """Return answers that cover each partition once. Waits for builds until the deadline."""
         partitions, deadline = self._router.partitions, self._deadline()
         answers, missing = list[SearchAnswer](), set(partitions)
@@ -183,7 +184,7 @@ class ShardedSearcher:
         return Unavailable(detail)
 
     def _request(
-        self, wanted: list[Partition], limit: int, totals: list[int], deadline: float
+        self, wanted: list[Partition], limit: int, totals: Counts, deadline: float
     ) -> SearchRequest:
         partition_of, chosen = self._router.partitions.of, set(wanted)
         query = cast("str | list[float]", self._query.query)  # it has been parsed
@@ -197,9 +198,11 @@ class ShardedSearcher:
             self._query.analyzer,
             [identity for identity in self._hidden if partition_of(identity[-ID_BYTES:]) in chosen],
             limit,
-            totals,
+            totals.primary,
             left_ms(deadline),
             list(self._query.where),
+            totals.secondary,
+            totals.expansions,
         )
 
 
@@ -243,8 +246,10 @@ async def _answer(
     searcher.restrict(chosen, searches.router.partitions)
     query = searcher.structure.parse(cast("Value", request.query), request.analyzer, request.where)
     if not request.limit:
-        return SearchAnswer(chosen, await searcher.counts(query))
-    rows, scores = await searcher.best(query, min(request.limit, most), (), request.totals)
+        primary, secondary, expansions = await searcher.counts(query)
+        return SearchAnswer(chosen, primary, secondary=secondary, expansions=expansions)
+    totals = Counts(request.totals, request.secondary, request.expansions)
+    rows, scores = await searcher.best(query, min(request.limit, most), (), totals)
     if len(rows) > ANSWER_HITS_MAX:
         detail = f"a sharded search takes at most {ANSWER_HITS_MAX:,} hits from one server"
         raise TooLarge(detail, limit=ANSWER_HITS_MAX)

@@ -48,6 +48,15 @@ async def node(server):
     return server
 
 
+async def test_a_new_analyzer_waits_for_the_cluster_version(server, monkeypatch):
+    create = "CREATE FULLTEXT INDEX gated FOR (n:A) ON EACH [n.a] OPTIONS {indexConfig: $config}"
+    monkeypatch.setattr(server.node.default.router, "cluster_version", lambda: 10)
+    with pytest.raises(InvalidRequest, match="`czech` needs cluster version 11"):
+        await server.execute_cypher(create, {"config": {"fulltext.analyzer": "czech"}})
+    await server.execute_cypher(create, {"config": {"fulltext.analyzer": "french"}})
+    await rows_of(server, "DROP INDEX gated")
+
+
 async def local_index(node, name):
     await rows_of(node, "CALL db.awaitIndex($name)", name=name)
     return node.node.default.searches.of(node.node.default.indexes.cache().searches[name])
