@@ -19,6 +19,7 @@ from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Clause, Nested, NewNode
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.logical.analysis import expressions_of, operators_of
 from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser import expressions as tree
@@ -40,7 +41,7 @@ _EXISTENCE: Final[_Resource] = ("existence", None)
 _EVERYTHING: Final[frozenset[_Resource]] = frozenset((*_CONTENT, _EXISTENCE, ("type", None)))
 _IGNORING_CONTENT: Final = frozenset(
     ("coalesce", "collect", "count", "elementid", "endnode", "head", "id", "last", "length")
-) | {"nodes", "relationships", "size", "startnode", "type"}
+) | {"nodes", "range", "relationships", "reverse", "size", "startnode", "tail", "type"}
 _CLAUSES_MAX: Final = 200
 """A longer subquery runs row by row, which keeps the analysis short."""
 
@@ -104,7 +105,7 @@ class Dependencies:
     """The analysis of one statement."""
 
     def __init__(self, query: bound_tree.Query, info: StatementInfo) -> None:
-        self._kinds = info.kinds
+        self._info, self._kinds = info, info.kinds
         self._has_element_parameters = info.has_element_parameters
         self._is_data: dict[int, bool] = {}
         """True for a slot that cannot contain an element, such as an item of a parameter."""
@@ -296,10 +297,19 @@ class Dependencies:
             if isinstance(part, Nested):
                 found.add(self._of_clauses(operators_of(part.query))).is_serial = True
             found.reads |= self._read_by(part)
-            if isinstance(part, tree.Property | tree.Subscript) and self._is_untyped(part.subject):
-                key = part.key if isinstance(part, tree.Property) else _name_in(part.index)
+            if (lookup := self._lookup(part)) and self._is_untyped(lookup[0]):
+                key = lookup[1]
                 found.map_keys |= {("node property", key), ("relationship property", key)}
         return found
+
+    def _lookup(self, part: Expression) -> tuple[Expression, str | None] | None:
+        """Return the subject and the key if ``part`` may read a property, and not a list's item."""
+        match part:
+            case tree.Property(subject, key):
+                return subject, key
+            case tree.Subscript(subject, index) if kind(subject, self._info) is not Kind.LIST:
+                return (subject, _name_in(index)) if kind(index, self._info) & Kind.STRING else None
+        return None
 
     def _is_untyped(self, value: Expression) -> bool:
         if isinstance(value, Slot):
@@ -307,10 +317,10 @@ class Dependencies:
         return isinstance(value, tree.Property | tree.Subscript)
 
     def _read_by(self, part: Expression) -> set[_Resource]:
+        if lookup := self._lookup(part):
+            return self._properties(*lookup)
         match part:
-            case tree.Property(subject, key):
-                return self._properties(subject, key)
-            case tree.Subscript(subject) | tree.MapProjection(subject):
+            case tree.MapProjection(subject, True) | tree.Call("keys" | "properties", [subject]):
                 return self._properties(subject, None)
             case tree.HasLabels(_, labels):
                 return {("label", name) for name in labels.names("all") or (None,)}
@@ -323,11 +333,11 @@ class Dependencies:
     def _properties(self, subject: Expression, name: str | None) -> set[_Resource]:
         if not self._has_elements(subject):
             return set()
-        kind = self._kinds[subject.index] if isinstance(subject, Slot) else Kind.ANY
+        known = self._kinds[subject.index] if isinstance(subject, Slot) else Kind.ANY
         found: set[_Resource] = set()
-        if kind is not Kind.RELATIONSHIP:
+        if known is not Kind.RELATIONSHIP:
             found.add(("node property", name))
-        if kind is not Kind.NODE:
+        if known is not Kind.NODE:
             found.add(("relationship property", name))
         return found
 

@@ -6,17 +6,25 @@ operator. The results differ only where two clauses write the same property or l
 barrier between them. Those clauses form a *write group*, and
 :mod:`~cluster_core.cypher.runtime.operators.row_order` resolves their writes.
 
-A barrier lies next to the clause that reads. Neo4j may put it elsewhere between the two. It also
+Neo4j puts the barrier where it expects the fewest rows, and else as late as it can. Here it
+precedes the later of the two clauses, or an ``UNWIND`` or ``LOAD CSV`` between them. Neo4j also
 takes ``row.name`` for a read of the property ``name`` unless it knows that ``row`` is a map. The
 results of programs depend on that, so it is the same here.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import compress, pairwise
 
-from cluster_core.cypher.binder.bound_tree import CallSubquery, Clause, Foreach, Projection
+from cluster_core.cypher.binder.bound_tree import (
+    CallSubquery,
+    Clause,
+    Foreach,
+    LoadCsv,
+    Projection,
+    Unwind,
+)
 from cluster_core.cypher.logical.analysis import writes
 from cluster_core.cypher.logical.dependencies import Dependencies, Footprint
 
@@ -37,22 +45,35 @@ def write_groups(clauses: Sequence[Clause], dependencies: Dependencies) -> Itera
     footprints = list(map(dependencies.of_clause, clauses))
     for begin, end in pairwise(_barriers(clauses, footprints)):
         segment = footprints[begin:end]
-        overlaps = _against_others(segment, Footprint.overwrites)
+        overlaps = zip(_overwriting(segment), list(_overwriting(segment[::-1]))[::-1], strict=True)
         if group := list(compress(clauses[begin:end], map(any, overlaps))):
             yield group
 
 
 def _barriers(clauses: Sequence[Clause], footprints: list[Footprint]) -> list[int]:
     """Return the indexes of the clauses that start only after all earlier ones have ended."""
-    found = {0, len(clauses)}
-    conflicts = _against_others(footprints, Footprint.seems_seen_by)
-    for index, (reads_earlier, reads_later) in enumerate(conflicts):
-        is_eager = footprints[index].deletes or _is_eager(clauses[index])
-        if is_eager or reads_earlier:
+    found, growth = {0, len(clauses)}, 0
+    since_barrier, since_growth = Footprint(), Footprint()
+    for index, (clause, own) in enumerate(zip(clauses, footprints, strict=True)):
+        if isinstance(clause, Unwind | LoadCsv):
+            growth, since_growth = index, Footprint()
+        if own.deletes or _is_eager(clause):
+            found |= {index, index + 1}
+            since_barrier, since_growth = Footprint(), Footprint()
+            continue
+        if _conflict(since_growth, own):
             found.add(index)
-        if is_eager or reads_later:
-            found.add(index + 1)
+            since_barrier, since_growth = Footprint(), Footprint()
+        elif _conflict(since_barrier, own):
+            found.add(growth)
+            since_barrier = Footprint().add(since_growth)
+        since_barrier.add(own)
+        since_growth.add(own)
     return sorted(found)
+
+
+def _conflict(one: Footprint, other: Footprint) -> bool:
+    return one.seems_seen_by(other) or other.seems_seen_by(one)
 
 
 def _is_eager(clause: Clause) -> bool:
@@ -61,16 +82,9 @@ def _is_eager(clause: Clause) -> bool:
     return isinstance(clause, CallSubquery) and clause.batching is not None
 
 
-def _against_others(
-    footprints: list[Footprint], test: Callable[[Footprint, Footprint], bool]
-) -> Iterator[tuple[bool, bool]]:
-    """Yield for each footprint ``test(union, footprint)``, for the earlier and the later ones."""
-
-    def against_earlier(sequence: list[Footprint]) -> Iterator[bool]:
-        union = Footprint()
-        for footprint in sequence:
-            yield test(union, footprint)
-            union.add(footprint)
-
-    later = list(against_earlier(footprints[::-1]))
-    return zip(against_earlier(footprints), reversed(later), strict=True)
+def _overwriting(footprints: list[Footprint]) -> Iterator[bool]:
+    """Yield for each footprint whether it overwrites an earlier one."""
+    union = Footprint()
+    for footprint in footprints:
+        yield union.overwrites(footprint)
+        union.add(footprint)

@@ -52,7 +52,32 @@ CASES = {
     "both ends": (BOTH + "SET x.v = r.t SET y.v = r.t", [10, 20, 20]),
     "maps": (BOTH + "SET x += {v: r.t} SET y += {v: r.t}", [10, 20, 20]),
     "replacing first": (f"{COLUMNS}SET x = {{i: a}} SET y.v = t", [0, 0, 20]),
-    "replacing last": (f"{COLUMNS}SET x.v = t SET y = {{i: b}}", [10, 20, 0]),
+    "replacing last": (
+        COLUMNS + "WITH *, count(*) AS n ORDER BY t SET x.v = t SET y = {i: b}",
+        [10, 20, 0],
+    ),
+    "rows that are lists": (
+        """UNWIND [[1, 2, 10], [2, 3, 20]] AS r MATCH (x:Host {i: r[0]}), (y:Host {i: r[1]})
+        SET x.v = r[2] SET y.v = r[2]""",
+        [10, 20, 20],
+    ),
+    "subscripts": (BOTH + "SET x['v'] = r['t'] SET y['v'] = r['t']", [10, 20, 20]),
+    "functions of elements": (
+        BOTH + "SET x.v = r.t * size(labels(x)) SET head([y]).v = r.t + 0 * y {.i}.i",
+        [10, 20, 20],
+    ),
+    "a merge afterwards": (
+        PAIRS
+        + """MATCH (y:Host {i: r.b}) MERGE (x:Host {i: r.a}) ON MATCH SET x.v = r.t
+        SET y.v = r.t MERGE (:Host {i: 1})""",
+        [10, 20, 20],
+    ),
+    "a lookup before the rows": (
+        """MATCH (x:Host {i: 1}) UNWIND [1, 2] AS t
+        FOREACH (_ IN CASE t WHEN 2 THEN [1] END | SET x.v = 2)
+        FOREACH (_ IN CASE t WHEN 1 THEN [1] END | SET x = {i: 1, v: 1})""",
+        [2, 0, 0],
+    ),
     "on match": (
         PAIRS
         + """MATCH (y:Host {i: r.b}) MERGE (x:Host {i: r.a}) ON MATCH SET x.v = r.t
@@ -78,6 +103,7 @@ CASES = {
         BOTH.replace(" t:", " v:") + "SET x.v = r.v SET y.v = r.v",
         [10, 10, 20],
     ),
+    "a map after a lookup": (f"{COLUMNS}SET x.v = t SET y = {{i: b}}", [10, 0, 0]),
     "a key beside a map": (BOTH + "SET x.v = r.t SET y = {i: r.b}", [10, 0, 0]),
     "a second merge": (
         PAIRS + "MERGE (x:Host {i: r.a}) SET x.v = r.t MERGE (y:Host {i: r.b}) SET y.v = r.t",
@@ -140,7 +166,7 @@ async def test_a_batch_of_events_equals_the_events_one_by_one(node):
         clauses.insert(random.randrange(3), "WITH * UNWIND range(1, 1 + t % 2) AS copy")
         statement = f"""UNWIND $rows AS r WITH r.a AS a, r.b AS b, r.t AS t, r.map AS map
             MATCH (x)-->(:Port {{i: a}})
-            MATCH (y)-->(:Port {{i: b}}) {" ".join(clauses)} FINISH"""
+            MATCH (y)-->(:Port {{i: b}}) WITH * ORDER BY t {" ".join(clauses)} FINISH"""
         rows = [
             {"a": a, "b": b, "t": t, "map": {random.choice("vw"): -t}}
             for t in range(5)
