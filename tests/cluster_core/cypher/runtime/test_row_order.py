@@ -62,7 +62,7 @@ CASES = {
         [10, 20, 20],
     ),
     "subscripts": (BOTH + "SET x['v'] = r['t'] SET y['v'] = r['t']", [10, 20, 20]),
-    "functions of elements": (
+    "a map projection": (
         BOTH + "SET x.v = r.t * size(labels(x)) SET head([y]).v = r.t + 0 * y {.i}.i",
         [10, 20, 20],
     ),
