@@ -15,7 +15,7 @@ memory.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
@@ -228,7 +228,8 @@ class _ExtendedFile(_JobFile, kw_only=True):
 
     level: Annotated[int, Meta(ge=levels.SINGLE_DATABASE, le=levels.CEILING)] | UnsetType = UNSET
     level_sha256: str | UnsetType = UNSET
-    history: History | UnsetType = UNSET
+    history: dict[str, Any] | UnsetType = UNSET
+    """Untyped, so that its hash stays the same when a later release adds a field."""
     history_sha256: str | UnsetType = UNSET
     uids_sha256: str | UnsetType = UNSET
     """They also ignore ``User.uid``, which the other hashes therefore omit."""
@@ -322,7 +323,7 @@ def _encode_with_parts(manifest: Manifest) -> bytes:
 def _extended(
     backup: _ExtendedFile,
     level: int = levels.UNRECORDED,
-    history: History | None = None,
+    history: History | dict[str, Any] | None = None,
     accounts: Accounts = NO_ACCOUNTS,
 ) -> _ExtendedFile:
     uids = {user.name: user.uid for user in accounts.users if user.uid}
@@ -330,7 +331,7 @@ def _extended(
         backup,
         level=level or UNSET,
         level_sha256=_seal_of_field(level or UNSET),
-        history=history or UNSET,
+        history=msgspec.to_builtins(history) or UNSET,
         history_sha256=_seal_of_field(history or UNSET),
         uids_sha256=_seal_of_field(uids or UNSET),
     )
@@ -339,7 +340,7 @@ def _extended(
 def _extensions_of(backup: _ExtendedFile, accounts: Accounts) -> tuple[int, History | None]:
     level, history = backup.level or levels.UNRECORDED, backup.history or None
     _require(_extended(backup, level, history, accounts) == backup, "its hash does not match")
-    return level, history
+    return level, _read(msgspec.json.encode(history), History) if history else None
 
 
 def decode_manifest(content: bytes) -> Manifest:
