@@ -83,8 +83,8 @@ class Revoked(NamedTuple):
 def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) -> Revoked:
     """Disable what ``newest`` lacks. A key expires at ``moment``, and a user is suspended.
 
-    A user keeps a later password. It may be that of a namesake, so the user is suspended too if
-    it would gain a role.
+    A user keeps a later password, unless it is that of a namesake. Users from before cluster
+    version 11 cannot be told apart, so one whose new password would gain a role is suspended.
     """
     result, accounts = Revoked(credentials, [], [], []), credentials.accounts
     labels, later_users = set(newest.labels()), {it.name: it for it in newest.accounts.users}
@@ -97,9 +97,10 @@ def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) ->
 
     def user(given: User) -> User:
         later = later_users.get(given.name)
+        later = later if later is not None and later.uid == given.uid else None
         is_revoked = later is None or later.is_suspended
         if later is not None and later.password != given.password:
-            is_revoked |= not set(given.roles) <= set(later.roles)
+            is_revoked |= not (given.uid or set(given.roles) <= set(later.roles))
             must_change = later.must_change_password
             given = replace(given, password=later.password, must_change_password=must_change)
             result.with_later_password.append(given)
