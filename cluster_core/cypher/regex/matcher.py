@@ -5,7 +5,8 @@ Otherwise it raises :class:`SlowMatch`. The statement then waits for a worker pr
 (``worker.py``), and evaluates the expression again with the result at hand.
 
 The workers form a feedback queue of two levels. The first gives each job a tenth of a second. Only
-what needs more, or has a long text, waits for the second, which has the full time limit.
+what needs more, or may backtrack in a long text, waits for the second, which has the full time
+limit.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ _CHARACTER_LIMIT_S: Final = 20e-6
 """The CPU time that a job may take: this much at least, and more for each character of its text."""
 _QUICK_LIMIT_S: Final = 0.1
 _QUICK_LENGTH_MAX: Final = 1 << 17
-_FALLBACK_LIMIT_S: Final = 0.4
+_BOUNDED_LIMIT_S: Final = 0.4
+"""For a linear search whose size bounds its time. It never waits behind the second worker."""
 _UNPAUSED_SLICES_MAX: Final = 3
 """After so much matching without a pause, the further jobs of an expression get no slice."""
 _JOB_WORK: Final = 10
@@ -72,10 +74,12 @@ class Matcher:
     async def finish(self, job: Job) -> Any:
         """Run a job in a worker. Raises TooLarge, or Overloaded if the worker keeps failing."""
         lose_priority()
+        is_bounded = isinstance(program := job.program(), Linear) and program.is_short(job.text)
         try:
-            if len(job.text) <= _QUICK_LENGTH_MAX:
+            if is_bounded or len(job.text) <= _QUICK_LENGTH_MAX:
                 with suppress(TimeoutError):
-                    return await _QUICK_WORKER.run(job, _QUICK_LIMIT_S, self._limits)
+                    limit_s = _BOUNDED_LIMIT_S if is_bounded else _QUICK_LIMIT_S
+                    return await _QUICK_WORKER.run(job, limit_s, self._limits)
             return await _SLOW_WORKER.run(job, _limit_s(job), self._limits)
         except TimeoutError:
             raise _too_slow(_limit_s(job)) from None
@@ -83,8 +87,8 @@ class Matcher:
             message = f"this regular expression needs more than {MEMORY_BYTES_MAX >> 20} MiB"
             raise TooLarge(f"{message} for one string: {_HINT}", limit=MEMORY_BYTES_MAX) from None
         except Overloaded:  # a program that embeds a server may be unable to start Python
-            if isinstance(program := job.program(), Linear) and program.is_short(job.text):
-                return _inline(job, _FALLBACK_LIMIT_S)
+            if is_bounded:
+                return _inline(job, _BOUNDED_LIMIT_S)
             raise
 
     def _slice(self, job: Job, charge: Callable[[int], None]) -> Any:

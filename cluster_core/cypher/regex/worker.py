@@ -19,6 +19,7 @@ import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from threading import Event
 from typing import Any, Final
@@ -35,7 +36,9 @@ log = logging.getLogger("kotoba.cypher")
 
 _SILENCE_S: Final = 5.0
 _SLOWDOWN_MAX: Final = 3
-"""The watchdog: a process counts as hung after this silence, plus so many times its CPU limit."""
+"""The watchdog: a process counts as hung after this silence, plus so many times its CPU limit,
+unless it is running or waits for a core. The kernel enforces that limit.
+"""
 
 
 class Worker:
@@ -110,8 +113,25 @@ class _Process:
     def exchange(self, request: Request) -> object:
         self._socket.settimeout(_SILENCE_S + _SLOWDOWN_MAX * request.limit_s)
         self._socket.sendall(pickle.dumps(request))
+        while not self._has_answered():
+            if not self._is_runnable():
+                raise TimeoutError("it does not answer")
         with self._socket.makefile("rb") as response:
             return pickle.load(response)
+
+    def _has_answered(self) -> bool:
+        try:
+            self._socket.recv(1, socket.MSG_PEEK)
+        except TimeoutError:
+            return False
+        return True
+
+    def _is_runnable(self) -> bool:
+        """Only Linux can tell."""
+        with suppress(OSError):
+            status = Path(f"/proc/{self.child.pid}/stat").read_bytes()
+            return status.rpartition(b") ")[2].startswith(b"R")
+        return False
 
     def end(self) -> int:
         with self._socket, self.child:

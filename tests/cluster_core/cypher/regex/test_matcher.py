@@ -202,20 +202,31 @@ async def test_a_worker_that_is_stopped_is_replaced(no_slice, monkeypatch):
             assert stopped.returncode == -signal.SIGKILL
 
 
+async def test_a_busy_worker_is_not_taken_for_a_hung_one(monkeypatch, caplog):
+    job = Job(jobs.match, EXPLODING["p"], EXPLODING["s"])
+    await matcher._SLOW_WORKER.run(Job(jobs.match, "(?=a)a", "a"), 1.0, LimitConfig())
+    monkeypatch.setattr(worker, "_SILENCE_S", 0.02)
+    monkeypatch.setattr(worker, "_SLOWDOWN_MAX", 0)
+    with pytest.raises(TimeoutError):
+        await matcher._SLOW_WORKER.run(job, 0.1, LimitConfig())
+    assert "has failed" not in caplog.text
+
+
 @pytest.fixture
 async def endless(monkeypatch):
     """No job reaches its time limit. The event is set once the slow worker has been sent one."""
-    loop, started, load = asyncio.get_running_loop(), asyncio.Event(), worker.pickle.load
+    loop, started = asyncio.get_running_loop(), asyncio.Event()
+    has_answered = worker._Process._has_answered
 
-    def signalling(response):
+    def signalling(process):
         if matcher._SLOW_WORKER._running is not None:
             loop.call_soon_threadsafe(started.set)
-        return load(response)
+        return has_answered(process)
 
     await matcher._SLOW_WORKER.run(Job(jobs.match, "a", "a"), 1.0, LimitConfig())
     monkeypatch.setattr(matcher, "_BASE_LIMIT_S", 600)
     monkeypatch.setattr(matcher, "_QUICK_LIMIT_S", 0.02)
-    monkeypatch.setattr(worker.pickle, "load", signalling)
+    monkeypatch.setattr(worker._Process, "_has_answered", signalling)
     return started
 
 
@@ -225,6 +236,7 @@ async def test_a_long_job_delays_no_short_one_and_ends_with_its_statement(no_sli
         exploding = asyncio.create_task(node.execute_cypher("RETURN $s =~ $p", EXPLODING))
         await endless.wait()
         assert await value_of(node, "RETURN 'a' =~ '(?=a).'") is True
+        assert await value_of(node, "RETURN $s =~ '.*b.*'", s="a" * 200_000) is False
         exploding.cancel()
         assert await value_of(node, "RETURN $s =~ '(?=a).*'", s="a" * 200_000) is True
         assert (exploding.cancelled(), child.returncode) == (True, -signal.SIGKILL)
