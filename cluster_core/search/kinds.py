@@ -9,7 +9,7 @@ from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.values import Value
 from cluster_core.search.structure import Structure
 
-__all__ = ["new_structure", "normalized_config"]
+__all__ = ["is_reducible", "new_structure", "normalized_config"]
 
 
 def normalized_config(kind: str, index_config: Mapping[str, Value]) -> dict[str, Value]:
@@ -23,7 +23,12 @@ def normalized_config(kind: str, index_config: Mapping[str, Value]) -> dict[str,
     return text_config(index_config)
 
 
-def new_structure(index: IndexDefinition) -> Structure[Any, Any]:
+def is_reducible(index: IndexDefinition) -> bool:
+    """Return True if a search index has a smaller form (:attr:`Structure.is_reduced`)."""
+    return index.kind != "vector" and new_structure(index, reduces=True).is_reduced
+
+
+def new_structure(index: IndexDefinition, *, reduces: bool = False) -> Structure[Any, Any]:
     """Return an empty structure for a search index."""
     assert index.search is not None
     if index.kind == "vector":
@@ -32,4 +37,4 @@ def new_structure(index: IndexDefinition) -> Structure[Any, Any]:
         return VectorStructure(index.composite, dict(index.search.config))
     from cluster_core.search.text import TextStructure
 
-    return TextStructure(index.composite, dict(index.search.config))
+    return TextStructure(index.composite, dict(index.search.config), reduces=reduces)

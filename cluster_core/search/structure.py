@@ -68,9 +68,10 @@ class Structure(Protocol[Entry, Query]):
     """True if a saved copy holds the work of :meth:`maintain`, which a load need not repeat."""
 
     is_stale: bool
-    """True if it was loaded with entries that an earlier release derived differently. It answers
-    as that release did, must not be saved, and should be replaced.
-    """
+    """True if it derives entries and answers as an earlier release did, and should be replaced."""
+
+    is_reduced: bool
+    """True if it is stale, and its replacement would be about twice as large."""
 
     @property
     def size_bytes(self) -> int: ...

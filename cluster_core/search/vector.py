@@ -93,7 +93,7 @@ class VectorStructure:
     """The :class:`~cluster_core.search.structure.Structure` of a vector index."""
 
     saves_maintenance: ClassVar = True
-    is_stale = False
+    is_stale = is_reduced = False
 
     def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
         self._property, self._filters = properties[0], Filters(properties[1:])

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import islice
 from typing import Final
 
 import numpy as np
@@ -22,7 +23,7 @@ from cluster_core.search.text.statistics import Statistics
 __all__ = ["CandidateSearch"]
 
 _EXPANDED_WORDS_MAX: Final = 8_192
-"""A fuzzy word that stands for more makes every entry a candidate."""
+"""If a fuzzy word stands for more, every entry is a candidate for the less similar ones."""
 
 
 class CandidateSearch:
@@ -61,9 +62,12 @@ class CandidateSearch:
     def _expanded(self, node: Fuzzy) -> Node:
         """Return the similar words, each with a boost that replaces its weight by the clause's."""
         similar, idfs = self._translation.similar[node], self._translation.weights.idfs
-        if len(similar) > _EXPANDED_WORDS_MAX:
-            return Boost(Everything(), idfs[node] * sum(similar.values()))
         boosts: list[Node] = []
+        if len(similar) > _EXPANDED_WORDS_MAX:
+            highest = next(islice(similar.values(), _EXPANDED_WORDS_MAX, None))
+            distant = sum(similarity for similarity in similar.values() if similarity <= highest)
+            boosts.append(Boost(Everything(), idfs[node] * distant))
+            similar = {word: it for word, it in similar.items() if it > highest}
         for word, similarity in similar.items():
             term = Term(node.field, word)
             boosts.append(Boost(term, similarity * idfs[node] / idfs.setdefault(term, idfs[node])))

@@ -3,8 +3,8 @@
 It keeps every entry in a list by row. The rows below a boundary are also in tantivy; a search scans
 the rest. A saved copy holds the entries alone, and loading it indexes them again without analysis.
 
-With a secondary analyzer, an entry has a second field for each property. In the copy of an earlier
-release they are missing, so they match nothing until the index has been renewed.
+With a secondary analyzer, an entry has a second field for each property. A *reduced* structure does
+without them, as 0.5.0 did, and takes half the memory.
 """
 
 from __future__ import annotations
@@ -88,25 +88,34 @@ class TextStructure:
 
     saves_maintenance: ClassVar = False
 
-    def __init__(self, properties: Sequence[str], config: Mapping[str, Value]) -> None:
+    def __init__(
+        self, properties: Sequence[str], config: Mapping[str, Value], *, reduces: bool = False
+    ) -> None:
         self._properties = tuple(properties)
         name = text_config(config)[ANALYZER]
-        analyzer, count = analyzer_named(name), len(properties)
-        self._analyzers = [analyzer, analyzer.secondary] if analyzer.secondary else [analyzer]
-        self._groups = [range(at * count, (at + 1) * count) for at in range(len(self._analyzers))]
-        """The fields of each analyzer."""
-        self._field_count = count * len(self._analyzers)
-        versions = range(1, _FILE_VERSION + analyzer.revision + 1)
+        self._analyzer = analyzer_named(name)
+        versions = range(1, _FILE_VERSION + self._analyzer.revision + 1)
         self._headers = [msgspec.msgpack.encode([it, name, self._properties]) for it in versions]
         """Those of its saved copies in each release. The last one is current."""
-        self.is_stale = False
         self._index: InvertedIndex | None = None
         self._indexed = _Indexed(None, 0)
         self._lock = threading.Lock()  # Guards changes to what follows.
         self._entries: list[Entry | None] = []
-        self._statistics = Statistics(self._field_count, self._entries)
         self._removed: list[int] = []
         self._live_rows = self._characters = 0
+        self._analyze_as(self._headers[_FILE_VERSION - 1 if reduces else -1])
+
+    def _analyze_as(self, header: bytes) -> None:
+        """Use the analysis of the release that saves this header. There must be no entries yet."""
+        self._header, self.is_stale = header, header != self._headers[-1]
+        analyzer = self._analyzer.first_revision if self.is_stale else self._analyzer
+        self.is_reduced = analyzer.secondary != self._analyzer.secondary
+        self._analyzers = [analyzer, analyzer.secondary] if analyzer.secondary else [analyzer]
+        count = len(self._properties)
+        self._groups = [range(at * count, (at + 1) * count) for at in range(len(self._analyzers))]
+        """The fields of each analyzer."""
+        self._field_count = count * len(self._analyzers)
+        self._statistics = Statistics(self._field_count, self._entries)
 
     @property
     def size_bytes(self) -> int:
@@ -209,9 +218,12 @@ class TextStructure:
     def counts(
         self, query: TextQuery, is_visible: Array, extra: Sequence[Entry], spend: Spend = unmetered
     ) -> Counts:
-        return self._counts(
-            query, self._similar(query, is_visible, extra, spend), is_visible, extra, spend
-        )
+        similar = self._similar(query, is_visible, extra, spend)
+        return self._shared(self._counts(query, similar, is_visible, extra, spend))
+
+    def _shared(self, counts: Counts) -> Counts:
+        """Other servers expand the fuzzy words of the secondary analyzer too."""
+        return Counts(counts.primary, [], []) if self.is_reduced else counts
 
     def _similar(
         self, query: TextQuery, is_visible: Array, extra: Sequence[Entry], spend: Spend
@@ -287,7 +299,8 @@ class TextStructure:
         if limit == 0:
             return Hits(EMPTY, np.zeros(0))
         (reader, end), visible = self._indexed, is_visible.data
-        counts, similar = totals, self._similar(query, is_visible, extra, spend)
+        counts = totals = self._shared(totals)
+        similar = self._similar(query, is_visible, extra, spend)
         needed = True, len(self._groups) > 1, bool(query.fuzzy)
         if not all(compress(totals, needed)):  # There are none, or only those of 0.5.0.
             own = self._counts(query, similar, is_visible, extra, spend)
@@ -349,7 +362,7 @@ class TextStructure:
     def save(self, folder: Path) -> None:
         entries = self._entries.copy()
         with (folder / _FILE).open("wb") as file:
-            file.write(self._headers[-1])
+            file.write(self._header)
             for part in _frames(entries):
                 frame = msgspec.msgpack.encode(part)
                 file.writelines((len(frame).to_bytes(8, "big"), frame))
@@ -360,16 +373,11 @@ class TextStructure:
             with (folder / _FILE).open("rb") as file:
                 if (header := file.read(len(self._headers[-1]))) not in self._headers:
                     raise ValueError("The saved full-text index has another format or definition.")
-                self.is_stale = header != self._headers[-1]
+                self._analyze_as(header)
                 size = (folder / _FILE).stat().st_size
                 while (row := len(self._entries)) < row_count:
                     frame = file.read(min(int.from_bytes(file.read(8), "big"), size))
-                    entries = decoder.decode(frame)[: row_count - row]
-                    if self.is_stale:
-                        entries = [
-                            it and it + ("",) * (self._field_count - len(it)) for it in entries
-                        ]
-                    self.add(row, entries)
+                    self.add(row, decoder.decode(frame)[: row_count - row])
         except (OSError, msgspec.DecodeError) as error:
             raise ValueError(f"The saved full-text index is unusable: {error}") from error
 

@@ -323,3 +323,31 @@ def test_a_fuzzy_search_scores_only_its_best_candidates(monkeypatch):
     monkeypatch.setattr(module, "score", spy := Mock(wraps=module.score))
     assert [row % 30 for row in scores(structure, "lindx~2", np.ones(300, bool), 3)] == [0] * 3
     assert sum(len(call.args[1]) for call in spy.call_args_list) < 100
+
+
+def test_a_fuzzy_word_with_countless_distant_matches_scores_only_its_best(monkeypatch):
+    monkeypatch.setattr(candidates, "_EXPANDED_WORDS_MAX", 50)
+    texts = ["ab", "ax", "xb", *(f"{row % 100:02}" for row in range(400))]
+    entries, is_visible = [new().entry_of({"a": text}) for text in texts], np.ones(403, bool)
+    (exact := new()).add(0, entries)
+    (structure := new()).add(0, entries)
+    drain(structure)
+    assert scores(structure, "ab~2", is_visible) == scores(exact, "ab~2", is_visible)
+    monkeypatch.setattr(module, "score", spy := Mock(wraps=module.score))
+    assert list(scores(structure, "ab~2", is_visible, 3)) == [0, 1, 2]
+    assert sum(len(call.args[1]) for call in spy.call_args_list) < 50
+
+
+def test_a_reduced_structure_ignores_the_secondary_analyzer_and_its_totals(tmp_path):
+    config, is_visible = {"fulltext.analyzer": "brazilian"}, np.ones(1, bool)
+    whole, reduced = (TextStructure(["a"], config, reduces=it) for it in (False, True))
+    for structure in (whole, reduced):
+        structure.add(0, [structure.entry_of({"a": "São Paulo"})])
+    text = "são AND paulx~1"
+    totals = sum_of([it.counts(it.parse(text), is_visible, []) for it in (whole, reduced)])
+    reduced.save(tmp_path)
+    (loaded := TextStructure(["a"], config)).load(tmp_path, 1)
+    assert (loaded.is_reduced, whole.is_reduced) == (True, False)
+    for structure in (whole, loaded):
+        hits = structure.search(structure.parse(text), 5, is_visible, [], totals=totals)
+        assert hits.rows.tolist() == [0]

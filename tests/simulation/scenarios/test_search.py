@@ -243,6 +243,34 @@ def play_within_budget(scenario):
     play_searched(prepared, 0, nodes=1, config=replace(IDLE, storage=storage))
 
 
+@pytest.mark.parametrize("is_upgraded", [True, False])
+def test_an_index_without_room_for_its_second_stemmer_answers_without_it(monkeypatch, is_upgraded):
+    french = ANALYZERS["french"]
+
+    async def found(node):
+        return [(await cypher(node, WORDS, **given(word=it))).rows for it in ("hôtel", "hotel")]
+
+    async def scenario(node):
+        texts = "UNWIND range(1, 310) AS i CREATE (:Doc {text: 'Hôtel w' + i})"
+        await cypher(node, texts)
+        options = "OPTIONS {indexConfig: {`fulltext.analyzer`: 'french'}}"
+        await cypher(node, f"{INDEXES['words']} {options}")
+        await asyncio.sleep(SAVED_S)
+        assert await found(node) == [[[310]], [[0]]]
+        monkeypatch.setitem(ANALYZERS, "french", french)
+        await node.crash()
+        await restart(node.world, node)
+        await asyncio.sleep(local_index.REPLACE_AFTER_S + 2 * SAVED_S)
+        assert (await found(node), builds(node)) == ([[[310]], [[0]]], 0)
+        await cypher(node, "DROP INDEX big")
+        await asyncio.sleep(local_index.REPLACE_AFTER_S + local_index.RETAINED_MS / 1000 + SAVED_S)
+        assert await found(node) == [[[310]], [[310]]]
+
+    if is_upgraded:
+        monkeypatch.setitem(ANALYZERS, "french", french.first_revision)
+    play_within_budget(scenario)
+
+
 def test_updates_of_other_properties_take_nothing_from_the_budget():
     async def scenario(node):
         before = builds(node)
@@ -290,8 +318,8 @@ def test_the_index_of_an_old_snapshot_gives_way_to_the_current_one():
 def test_a_failed_build_frees_its_memory(monkeypatch):
     structures, new_structure = weakref.WeakSet(), local_index.new_structure
 
-    def recorded(definition):
-        structures.add(structure := new_structure(definition))
+    def recorded(definition, **how):
+        structures.add(structure := new_structure(definition, **how))
         return structure
 
     async def scenario(node):

@@ -298,7 +298,7 @@ class _Upkeep:
             if not self._index.find_room(content):
                 self._index.overflow()
                 return LOOK_EVERY_S
-        if resources.saved is not None and not structure.is_stale and self._is_save_due(content):
+        if resources.saved is not None and self._is_save_due(content):
             await self._save(resources.saved, content)
         return BUSY_PAUSE_S if structure.backlog else LOOK_EVERY_S
 

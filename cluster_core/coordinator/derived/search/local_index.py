@@ -11,7 +11,8 @@ has the analysis of an earlier release. Nothing waits for a renewal, so it takes
 has caught up, and can serve the snapshots of open transactions.
 
 When memory is short, content with outdated partitions gives way, even during its build or load. So
-does content that is being renewed.
+does content that is being renewed. An index that does not fit is built in its reduced form if it
+has one, and is renewed when there is room.
 
 A saved copy is loaded even if the replicas have moved. It is not used if it belongs to another
 cluster, disaster recovery, definition or format, if a mode has changed or a replica has diverged,
@@ -48,7 +49,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
 from cluster_core.scan.host import ReadPoint
-from cluster_core.search.kinds import new_structure
+from cluster_core.search.kinds import is_reducible, new_structure
 from cluster_core.search.rows import Change, VersionedRows
 from cluster_core.search.saved import SavedCopies
 from cluster_core.search.structure import Structure
@@ -145,6 +146,7 @@ class LocalIndex:
         """The partitions of the latest content, or of the latest attempt to build it."""
         self._blank: Structure[Any, Any] | None = None
         self._may_load = True
+        self._has_overflowed = False
         self._build_s = 0.0
         self._paused_until = 0.0
         self._failed_room_bytes = 0
@@ -192,7 +194,14 @@ class LocalIndex:
         excess = content.rows.released / (RELEASED_ROWS_MIN + 10 * content.rows.live_count)
         if excess > 1 and not content.leeway:
             content.leeway = self._resources.random.uniform(1, 2)
-        return content.structure.is_stale or excess > (content.leeway or 1)
+        has_room = not content.structure.is_reduced or (
+            not self._reduces and self._room_bytes > 2 * content.size_bytes
+        )
+        return (content.structure.is_stale and has_room) or excess > (content.leeway or 1)
+
+    @property
+    def _reduces(self) -> bool:
+        return self._has_overflowed and not self.has_gained_room
 
     def too_large(self, *, is_historic: bool = False) -> TooLarge:
         """Return the error. The full size is unknown, because a build stops at the limit."""
@@ -373,6 +382,10 @@ class LocalIndex:
         self._resources.demand_sharding(True)
         if self._held != self._resources.held():
             return
+        if not self._reduces and is_reducible(self.definition):
+            self._has_overflowed, self._failed_room_bytes = True, self._room_bytes
+            log.warning("%s; it is built without its second stemmer", self.too_large().detail)
+            return
         if not self.is_too_large:
             log.warning("%s", self.too_large().detail)
         self.is_too_large, self._failed_room_bytes = True, self._room_bytes
@@ -447,16 +460,18 @@ class LocalIndex:
 
     # Building and loading.
 
-    async def _structure(self) -> Structure[Any, Any]:
+    async def _structure(self, *, reduces: bool = False) -> Structure[Any, Any]:
         """The first structure of a kind imports its library."""
-        return await self._resources.workers.foreground(partial(new_structure, self.definition))
+        create = partial(new_structure, self.definition, reduces=reduces)
+        return await self._resources.workers.foreground(create)
 
     async def _built(
         self, point: ReadPoint, held: frozenset[Partition] | None, *, is_historic: bool = False
     ) -> Content:
         definition, cursor = self.definition, self._feed.start()
         rows = VersionedRows(point.timestamp, of_relationships=definition.for_relationships)
-        content = Content(rows, await self._structure(), cursor, is_historic=is_historic, held=held)
+        structure = await self._structure(reduces=self._reduces)
+        content = Content(rows, structure, cursor, is_historic=is_historic, held=held)
         partitions = sorted(point.applied if held is None else held)
 
         def is_replacement() -> bool:
