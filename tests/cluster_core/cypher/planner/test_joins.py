@@ -199,6 +199,7 @@ async def test_matches_from_the_stores_index_are_paired_in_one_batch(node, monke
         "()-[r:S|R {id: i}]->()",
     ],
 )
+@pytest.mark.usefixtures("brief_locks")
 async def test_a_join_sees_changes_and_conflicts_with_them(node, monkeypatch, match):
     monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
     read = f"UNWIND range(-70, -1) AS i MATCH {match} RETURN i"

@@ -170,6 +170,7 @@ READS = [
         "MATCH (n:Written {id: 1}) DELETE n",
     ],
 )
+@pytest.mark.usefixtures("brief_locks")
 async def test_a_writer_conflicts_on_the_listed_keys_alone(node, monkeypatch, read, harmful):
     monkeypatch.setattr(history, "REPLAYED_BYTES_MAX", 0)
     await rows_of(node, "MATCH (n:Written) DELETE n")
