@@ -106,7 +106,20 @@ def _overflow(row: _Row) -> bool:
         return False
     if row.message:
         return bool(re.search(r"overflow|2\^63|finite|year must be from", row.message))
-    return "$Duration" in row.neo4j or row.calls(rf"round\(|format\(|{_ACCUMULATED}")
+    largest = max(map(abs, numbers))
+    match row.neo4j, row.kotoba:
+        case ["$Duration", *_], ["$Duration", 0, 0, seconds, nanos] if row.calls(
+            "(milli|micro)sec"
+        ):
+            unit_ns = 1_000_000 if row.calls("milli") else 1_000
+            return [seconds * SECOND_NS + nanos] == [number * unit_ns for number in numbers]
+        case ["$Duration", *_], _:
+            return _lengths_apart_ns(row) < largest * SECOND_NS * 1e-12
+        case [float(saturated)], [rounded] if row.calls(r"round\("):
+            return abs(saturated) == 2**63 and rounded == float(row.arguments[0])
+        case [int() | float() as expected], [int() | float() as actual] if row.calls(_ACCUMULATED):
+            return not math.isfinite(expected) or abs(expected - actual) < largest * 1e-12
+    return row.calls(r"format\(")
 
 
 def _negative_zero(row: _Row) -> bool:
@@ -126,9 +139,17 @@ def _unordered(row: _Row) -> bool:
 
 
 def _surrogates(row: _Row) -> bool:
-    if row.calls(_ORDERING):
-        return {"😀", "\uffee"} <= {*row.given(str)}
-    return "😀" in "".join(row.given(str)) and "?" in repr(row.neo4j)
+    """UTF-16 sorts the emoji before U+FFEE, and each of its halves arrives as ``?``."""
+    texts = row.given(str)
+    if not row.calls(_ORDERING):
+        theirs, ours = ("|".join(map(str, values)) for values in (row.neo4j, row.kotoba))
+        return "😀" in "".join(texts) and re.sub(r"\?.*?\?", "😀", theirs) == ours
+    if not {"😀", "\uffee"} <= {*texts}:
+        return False
+    if row.calls("a < b"):
+        a, b = texts
+        return row.kotoba == [a == b, a != b, a < b, a <= b, a > b, a >= b]
+    return row.kotoba in (sorted(texts), [min(texts) if row.calls(r"min\(") else max(texts)])
 
 
 def _is_repeated(seconds: int, zone: str) -> bool:
@@ -165,7 +186,9 @@ def _padded_text(row: _Row) -> bool:
 
 
 def _java_notation(row: _Row) -> bool:
-    return "UNNECESSARY" in row.arguments or (row.calls("toFloat") and row.arguments == ["0x1p3"])
+    if row.calls("toFloat") and row.arguments == ["0x1p3"]:
+        return (row.neo4j, row.kotoba) == ([8.0], [None])
+    return "UNNECESSARY" in row.arguments and bool(row.message)
 
 
 def _backward_range(row: _Row) -> bool:
@@ -190,8 +213,16 @@ def _literal_for_point(row: _Row) -> bool:
 
 
 def _mixed_axes(row: _Row) -> bool:
-    keys = {*row.given(str)}
-    return row.calls(r"point\(") and {"x", "y"} <= keys and bool(keys & {"longitude", "height"})
+    given = dict(zip(row.arguments[::2], row.arguments[1::2], strict=False))
+    is_mixed = {"x", "y"} <= given.keys() and given.keys() & {"longitude", "height"}
+    if not (row.calls(r"point\(") and is_mixed):
+        return False
+    axes = [
+        given.get("longitude", given["x"]),
+        given.get("latitude", given["y"]),
+        given.get("height"),
+    ]
+    return bool(row.message) or row.kotoba[2:] == [axis for axis in axes if axis is not None]
 
 
 def _large_cotangent(row: _Row) -> bool:
@@ -199,11 +230,13 @@ def _large_cotangent(row: _Row) -> bool:
 
 
 def _nothing_replaced(row: _Row) -> bool:
-    return row.calls("^replace") and row.arguments == ["", "", 0]
+    return row.calls("^replace") and row.arguments == ["", "", 0] and row.kotoba == [""]
 
 
 def _distinct_nan(row: _Row) -> bool:
-    return row.calls("coll.distinct") and [*map(repr, row.arguments)].count("nan") > 1
+    once = dict.fromkeys(map(repr, row.neo4j))
+    has_several = [*map(repr, row.neo4j)].count("nan") > 1
+    return row.calls("coll.distinct") and has_several and [*once] == [*map(repr, row.kotoba)]
 
 
 def _signed_number(row: _Row) -> bool:

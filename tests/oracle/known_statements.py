@@ -3,8 +3,15 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from itertools import product
+from typing import Any, Final
 
+import networkx as nx
+
+from tests.oracle.answers import Answer
 from tests.oracle.comparison import Difference, Known, surplus
 
 __all__ = ["KNOWN"]
@@ -37,6 +44,7 @@ _ADVICE: Final = {
 """Kotoba has only the first, for fewer statements."""
 _BAD_INDEX: Final = "^properties: must be distinct|^There is no full-text analyzer"
 _SEVERAL_PROPERTIES: Final = r"(?s)SET\s+\w+ \+?= |(?:SET|REMOVE)\s+(\w+)\..*(,|SET|REMOVE)\s+\1\."
+_REMOVES_PROPERTIES: Final = r"REMOVE \w+\.|SET \w+ = |[=:] (null|e\.note)\b|\+= (\$|e\.)fields"
 
 
 def _when(*, text: str = "", neo4j: str = "", kotoba: str = "", codes: str = ".*"):
@@ -70,38 +78,111 @@ def _counts_absent_nulls(difference: Difference) -> bool:
     )
 
 
-def _has_equal_numbers(difference: Difference) -> bool:
-    """Neo4j converts a stored list to floats, and returns the key that it sought in an index."""
-    _, case, _, neo4j, kotoba = difference
-    is_mixed = re.search(r"\[1, 2\.5]|(\{'?\w+'?:|\.\w+ =) \d+\.0\b", repr(case.statements))
-    theirs, ours = (sorted(re.sub(r"\.0\b", "", repr(r)) for r in a.rows) for a in (neo4j, kotoba))
-    return bool(is_mixed) and theirs == ours
+def _in_pairs(are_alike: Callable[[Any, Any], bool], difference: Difference) -> bool:
+    """Return True if each row that only Neo4j has is like another one that only Kotoba has."""
+    _, _, _, neo4j, kotoba = difference
+    theirs, ours = _only_in(neo4j, kotoba), _only_in(kotoba, neo4j)
+    graph = nx.Graph()
+    graph.add_edges_from(
+        (one, ~other)
+        for (one, expected), (other, actual) in product(enumerate(theirs), enumerate(ours))
+        if _agree(are_alike, expected, actual)
+    )
+    return len(theirs) == len(ours) == len(nx.max_weight_matching(graph, maxcardinality=True))
+
+
+def _only_in(answer: Answer, other: Answer) -> list[Any]:
+    by_text = {repr(row): row for row in answer.rows}
+    return [by_text[text] for text in surplus(answer, other)]
+
+
+def _agree(are_alike: Callable[[Any, Any], bool], theirs, ours) -> bool:
+    """Compare lists and maps part by part. Parts that differ must be alike."""
+    if repr(theirs) == repr(ours) or are_alike(theirs, ours):
+        return True
+    if type(theirs) is type(ours) is dict and theirs.keys() == ours.keys():
+        return all(_agree(are_alike, theirs[key], ours[key]) for key in theirs)
+    is_list = type(theirs) is type(ours) is list and len(theirs) == len(ours)
+    return is_list and all(map(partial(_agree, are_alike), theirs, ours))
+
+
+def _stores_floats(difference: Difference) -> bool:
+    def is_converted(theirs, ours) -> bool:
+        return (repr(theirs), repr(ours)) == ("[1.0, 2.5]", "[1, 2.5]")
+
+    return "[1, 2.5]" in repr(difference.case.statements) and _in_pairs(is_converted, difference)
+
+
+def _returns_sought_key(difference: Difference) -> bool:
+    """Neo4j returns the float by which an index has found an integer."""
+    case = difference.case
+    sought = re.findall(r"(?:\{'?\w+'?:|\.\w+ =) (\d+\.0)\b", repr(case.statements))
+
+    def is_sought(theirs, ours) -> bool:
+        return repr(theirs) in sought and type(ours) is int and theirs == ours
+
+    return bool(case.graph.schema) and _in_pairs(is_sought, difference)
 
 
 def _returns_deleted(difference: Difference) -> bool:
-    is_blank = re.search(r"': \[(\[]|''), \{}]", repr(difference.neo4j.rows))
-    return bool(is_blank and re.search(r"DELETE \w+ RETURN \S+$", difference.statement.text))
+    """Neo4j blanks a deleted element, and forgets the ends and direction of a relationship."""
+    _, _, statement, neo4j, _ = difference
+    if not re.search(r"DELETE \w+ RETURN \S+$", statement.text):
+        return False
+    blanks = {}
+    if "nodes-deleted" in neo4j.counters or re.search(r"(start|end)Node\(", statement.text):
+        blanks["$Node"] = [[], {}]
+    if "relationships-deleted" in neo4j.counters:
+        blanks["$Relationship"] = ["", {}]
+
+    def is_blanked(theirs, ours) -> bool:
+        match theirs, ours:
+            case {"$Path": [*elements, steps]}, {"$Path": [*own_elements, own_steps]}:
+                is_turned = "$Relationship" in blanks and [*map(abs, steps)] == [
+                    *map(abs, own_steps)
+                ]
+                return (is_turned or steps == own_steps) and _agree(
+                    is_blanked, elements, own_elements
+                )
+            case dict(), dict():
+                return any(theirs == {kind: blanks[kind]} for kind in ours.keys() & blanks.keys())
+        return False
+
+    return _in_pairs(is_blanked, difference)
+
+
+def _reads_deleted(difference: Difference) -> bool:
+    """Neo4j may answer null for a property of the very element that the statement has deleted."""
+    _, _, statement, neo4j, _ = difference
+    reads_at_once = re.search(r"DELETE (\w+) RETURN \1(\.\w+| \{\.\w+})$", statement.text)
+    is_null = all(row == [None] for row in neo4j.rows)
+    return bool(reads_at_once) and is_null and difference.codes == ("", "EntityNotFound")
+
+
+def _disconnects_later(difference: Difference) -> bool:
+    """Neo4j has deleted the node too, and leaves its relationships to a later statement."""
+    _, case, statement, neo4j, kotoba = difference
+    is_deleted = "nodes-deleted" in neo4j.counters and re.search(
+        "(?<!DETACH) DELETE", statement.text
+    )
+    return bool(case.ending and is_deleted) and "still has rel" in kotoba.message
 
 
 def _indexes_unique_properties(difference: Difference) -> bool:
-    _, case, statement, neo4j, _ = difference
+    _, case, statement, neo4j, kotoba = difference
     index = re.search(r"CREATE (?:RANGE )?INDEX .*IF NOT EXISTS\s+FOR .*?(:\w+)", statement.text)
     earlier = case.statements[: case.statements.index(statement)] if index else ()
-    return not neo4j.counters and any("UNIQUE" in s.text and index[1] in s.text for s in earlier)
+    is_added = not neo4j.counters and kotoba.counters.get("indexes-added") == 1
+    return is_added and any("UNIQUE" in s.text and index[1] in s.text for s in earlier)
 
 
 def _lacks_point_options(difference: Difference) -> bool:
-    _, _, _, neo4j, kotoba = difference
-    is_spatial = all("spatial.wgs-84" in row for row in surplus(neo4j, kotoba))
-    return is_spatial and len(neo4j.rows) == len(kotoba.rows)
+    def is_point_options(theirs, ours) -> bool:
+        if type(theirs) is str:
+            return theirs.startswith(f"{ours} OPTIONS {{indexConfig: {{`spatial.")
+        return type(theirs) is dict and "spatial.wgs-84.min" in theirs and ours == {}
 
-
-def _has_backward_range(difference: Difference) -> bool:
-    return any(
-        parameters[first] == parameters[last] + 1
-        for text, parameters, _ in difference.case.statements
-        for first, last in re.findall(r"range\(\$(p\d+), \$(p\d+), 2\)", text)
-    )
+    return _in_pairs(is_point_options, difference)
 
 
 def _loses_import(difference: Difference) -> bool:
@@ -115,38 +196,50 @@ def _uses_merged_variable(difference: Difference) -> bool:
     return bool(name and re.search(own_pattern % name[1], difference.statement.text))
 
 
-def _orders_durations(difference: Difference) -> bool:
-    operand = r"(duration\('\w+'\)|\w+\.k)"
-    is_stored = "duration(" in "".join(difference.case.graph.data)
-    return is_stored and bool(re.search(f"{operand} [<>]= {operand}", difference.statement.text))
-
-
 def _reads_unfinished_set(difference: Difference) -> bool:
-    _, _, statement, *answers = difference
-    if not (found := re.search(r"SET (\w+)\.(\w+) = \S*\1\.\2.* \1 \{\.\*", statement.text)):
+    """Neo4j returns a counter before later rows have incremented it."""
+    increment = r"SET (\w+)\.(\w+) = \S*\1\.\2\S*(?: 0\))? \+ 1.* \1 \{\.\*"
+    if not (found := re.search(increment, difference.statement.text)):
         return False
-    entry = re.compile(rf"'{found[2]}': \d+")
-    theirs, ours = (sorted(entry.sub("", repr(row)) for row in answer.rows) for answer in answers)
+    key = found[2]
+
+    def is_earlier(theirs, ours) -> bool:
+        if not (type(theirs) is type(ours) is dict and key in theirs and key in ours):
+            return False
+        return theirs[key] < ours[key] and repr(theirs | {key: ours[key]}) == repr(ours)
+
+    return _in_pairs(is_earlier, difference)
+
+
+def _undoes_writes(difference: Difference) -> bool:
+    """A removal counts only if it finds something, which depends on the order of the writes.
+
+    The net change of labels must be the same. The graph is compared by itself.
+    """
+    _, _, statement, neo4j, kotoba = difference
+    theirs, ours = Counter(neo4j.counters), Counter(kotoba.counters)
+    if len(re.findall(r"\b(SET|REMOVE) ", statement.text)) < 2:
+        return False
+    toggles = all(re.search(rf"{clause} \w+:", statement.text) for clause in ("SET", "REMOVE"))
+    removes = re.search(_REMOVES_PROPERTIES, statement.text)
+    for counters in (theirs, ours):
+        if toggles:
+            counters["labels-added"] -= counters.pop("labels-removed", 0)
+        if removes:
+            counters["properties-set"] = min(counters["properties-set"], 1)
     return theirs == ours
 
 
-def _prunes_empty_repetition(difference: Difference) -> bool:
-    """Where duplicates do not matter, Neo4j loses the acyclic paths that skip a repetition."""
-    _, _, statement, neo4j, kotoba = difference
-    repetition = r"ACYCLIC \S+\{0,\d+\}\(\w+\)-"
-    is_pruned = re.search(
-        rf"{repetition}(?:(?! NEXT ).)* (DISTINCT|UNION(?! ALL)) ", statement.text
-    )
-    return bool(is_pruned) and not surplus(neo4j, kotoba)
+def _counts_more(text: str, counter: str):
+    """Build a rule for statements of which only Kotoba counts the work in ``counter``."""
 
+    def applies(difference: Difference) -> bool:
+        _, _, statement, neo4j, kotoba = difference
+        theirs, ours = Counter(neo4j.counters), Counter(kotoba.counters)
+        is_more = not theirs - ours and (ours - theirs).keys() <= {counter, "contains-updates"}
+        return is_more and bool(re.search(text, statement.text))
 
-def _toggles_labels(difference: Difference) -> bool:
-    """Neo4j runs both clauses for one row after the other. The net change must be the same."""
-    _, _, statement, neo4j, kotoba = difference
-    theirs, ours = dict(neo4j.counters), dict(kotoba.counters)
-    for counters in (theirs, ours):
-        counters["net"] = counters.pop("labels-added", 0) - counters.pop("labels-removed", 0)
-    return theirs == ours and "SET" in statement.text and "REMOVE" in statement.text
+    return applies
 
 
 def _has_unreachable_write(difference: Difference) -> bool:
@@ -160,24 +253,20 @@ _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 KNOWN: Final = (
     Known("Leniency", "accepted", _is_restricted),
     Known("Faults of Neo4j", "rows", _reads_unfinished_set),
-    Known("Faults of Neo4j", "rows", _prunes_empty_repetition),
     Known("Leniency", "accepted", _when(text=r"(COUNT|COLLECT|EXISTS) {", neo4j="inside of aggr")),
     Known("Faults of Neo4j", "accepted", _loses_import),
-    *(
-        Known("Faults of Neo4j", part, _has_backward_range)
-        for part in ("rows", "counters", "graph")
-    ),
-    Known("Comparison", "rows", _orders_durations),
     Known("Notifications", "notifications", _lacks_advice),
     Known("Counters", "counters", _counts_absent_nulls),
-    Known("Counters", "counters", _when(text=r"CALL db\.(create\.set|index\.vector\.create)")),
-    Known("Counters", "counters", _toggles_labels),
+    Known("Counters", "counters", _counts_more(r"CALL db\.create\.set", "properties-set")),
+    Known("Counters", "counters", _counts_more(r"CALL db\.index\.vector\.create", "indexes-added")),
+    Known("Counters", "counters", _undoes_writes),
     Known("Query type", "query_type", _has_unreachable_write),
-    Known("Stored numbers", "rows", _has_equal_numbers),
-    Known("Stored numbers", "graph", _has_equal_numbers),
+    Known("Stored numbers", "rows", _returns_sought_key),
+    Known("Stored numbers", "rows", _stores_floats),
+    Known("Stored numbers", "graph", _stores_floats),
     Known("`DELETE`", "rows", _returns_deleted),
-    Known("`DELETE`", "refused", _when(kotoba="was deleted earlier in the statement")),
-    Known("`DELETE`", "refused", lambda d: d.case.ending and "still has rel" in d.kotoba.message),
+    Known("`DELETE`", "refused", _reads_deleted),
+    Known("`DELETE`", "refused", _disconnects_later),
     Known("Constraints", "accepted", _when(text=r"SET (\S+) = \d+ - \1", neo4j="already exists")),
     Known("Constraints", "accepted", _when(text="CREATE .* DELETE ", neo4j="already exists")),
     Known("Schema changes", "accepted", _when(codes="ForbiddenDueToTransactionType/")),

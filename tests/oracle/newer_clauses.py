@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -39,6 +40,10 @@ _RULES: Final = RULES | {
     "read": RULES["read"][:4] + lines(_READS),
     "bool": RULES["bool"] + lines(_CONDITIONS),
 }
+_LOSES_PATHS: Final = re.compile(
+    r"ACYCLIC \S+\{0,\d+\}\(\w+\)-(?:(?! NEXT ).)* (DISTINCT|UNION(?! ALL)) "
+)
+"""Where duplicates do not matter, Neo4j loses the acyclic paths that skip a repetition."""
 _SEARCH: Final = (
     "«¦UNWIND [1, 2] AS t ¦MATCH (d {id: 3}) »«OPTIONAL ¦¦»MATCH (d«¦:Memo¦ {tenant: 1}»)«¦¦-->()» "
     "SEARCH d IN (VECTOR INDEX near FOR [1.0, «0.0¦0.51¦-3.0»]«¦ WHERE «d.tenant «=¦<¦>=» «1¦2.0¦"
@@ -58,7 +63,9 @@ _DOCUMENTS: Final = Graph(
 
 def cases(chance: random.Random) -> Iterator[Case]:
     for graph in graphs(chance):
-        yield Case((_NewerWriter(chance, _RULES).composed(),), graph)
+        statement = _NewerWriter(chance, _RULES).composed()
+        if not _LOSES_PATHS.search(statement.text):
+            yield Case((statement,), graph)
 
 
 def searches(chance: random.Random) -> Iterator[Case]:

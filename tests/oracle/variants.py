@@ -18,9 +18,13 @@ __all__ = ["varied"]
 _LITERAL_SHARE: Final = 0.15
 _STRINGS: Final = ("Al", "Bo", "Zoë", "Oslo", "Rome", "red", "bob ", "lo")
 _CONSTANT: Final = re.compile(
-    r"(?:(?<=[=<>:+,-] )|(?<=[(\[]))\d+\b(?![.)])|(?<=[=<>+-] )\d+(?=\))|'(?:Al|Oslo|red)'"
+    r"(?:(?<=[=<>:+,-] )|(?<=[(\[])(?<!range\())\d+\b(?![.)])|(?<=[=<>+-] )\d+(?=\))"
+    r"|'(?:Al|Oslo|red)'"
 )
-"""A name, or an integer that is no divisor, row count, path length or step of a range."""
+"""A name, or an integer that is no divisor, row count, path length, or start or step of a range.
+
+Neo4j's ``range(3, 2, 2)`` is not empty.
+"""
 
 
 def varied(corpus, count: int):
