@@ -37,7 +37,7 @@ waived_or_fail = $(if $(filter $(1),$(subst $(comma), ,$(WAIVE))),echo "waived: 
 CACHE ?= on
 SEEDS ?= 1000
 FIRST ?= 0
-COUNT ?= 5000
+COUNT ?= 2000
 SECONDS ?= 60
 BASE ?= HEAD
 PASSED := $(VENV)/passed
@@ -63,7 +63,7 @@ help:
 	@echo "make tck              run the openCypher TCK: TCK=<its folder> ONLY=clauses/match CACHE=on|off|evicting|reopened|sharded"
 	@echo "make tck-all          run it in each of those modes"
 	@echo "make manual           run the examples of Neo4j's Cypher manual: MANUAL=<its folder> ONLY=clauses/set"
-	@echo "make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=5000"
+	@echo "make oracle           compare answers with those of a real Neo4j: FIRST=0 COUNT=2000"
 	@echo "make soak             kill, pause and partition real processes, for a minute per test"
 	@echo "make bench            measure writes, reads and failover, beside etcd if it is installed"
 	@echo "make bench-graph      measure loading and traversing 100,000 nodes and 500,000 edges"

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from benchmarks.neo4j_server import LTS, Neo4jMissing
 from tests.documents import ROOT
-from tests.oracle.corpora import CORPORA, corpora_for, sample
+from tests.oracle.cases import Case
+from tests.oracle.corpora import CORPORA, corpora_for, sample, texts_of
 from tests.oracle.recording import Recording
 from tests.oracle.report import Report
 from tests.oracle.runs import compare, kotoba_url, record
@@ -20,7 +21,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.oracle", description=__doc__)
     option = parser.add_argument
     option("--seed", type=int, default=0)
-    option("--count", type=int, default=5000, help="distinct statements (default: %(default)s)")
+    option("--count", type=int, default=2000, help="distinct texts (default: %(default)s)")
     option("--corpus", nargs="+", choices=CORPORA, help="default: all that the version knows")
     option("--only", default="", metavar="TEXT", help="run only the drawn cases that contain this")
     option("--neo4j", default=LTS, metavar="VERSION", help="default: %(default)s")
@@ -32,9 +33,7 @@ def main(arguments: list[str] | None = None) -> int:
     names = options.corpus or corpora_for(options.neo4j)
     for name, drawn in sample(names, options.seed, options.count).items():
         chosen = [case for case in drawn if any(options.only in s.text for s in case.statements)]
-        distinct = {repr(statement) for case in chosen for statement in case.statements}
-        texts = {statement.text for case in chosen for statement in case.statements}
-        print(f"{name}: {len(distinct):,} distinct statements of {len(texts):,} texts", flush=True)
+        print(f"{name}: {_size(chosen)}", flush=True)
         cases += chosen
     if not cases:
         parser.error("these options select no case")
@@ -42,8 +41,13 @@ def main(arguments: list[str] | None = None) -> int:
         record(cases, recording)
         with kotoba_url() as url:
             report = Report(compare(cases, recording, url))
-    print(*report.lines(options.samples), sep="\n")
+    print(f"compared: {_size(cases)}", *report.lines(options.samples), sep="\n")
     return 1 if report.unlisted else 0
+
+
+def _size(cases: list[Case]) -> str:
+    statements = sum(len(case.statements) for case in cases)
+    return f"{len(texts_of(cases)):,} distinct texts in {statements:,} statements"
 
 
 if __name__ == "__main__":

@@ -56,6 +56,7 @@ _EXPRESSIONS: Final = {
         reduce(?i = 0, ?j IN #ints |; ?i + #int)
         COUNT { (@node)#hop(?n#label);#where }
         size([(@node)#hop(?n#label);#where | ?n])
+        size([@path = (@node)#hop() | 1])
         «startNode¦endNode»(@rel).id
     """,
     "float": """
@@ -156,7 +157,8 @@ _READS: Final = {
         MATCH ?p = «ALL SHORTEST¦SHORTEST 2 GROUPS» #start-[#type]->{1,4}(?n#filter);#where
         MATCH «ANY¦ANY SHORTEST¦SHORTEST 2» #start-[#type]->+(?n#label)
         MATCH (?n#filter) MATCH (?m#filter) WHERE ?n <> ?m WITH * SKIP 0
-        … #optional MATCH ?p = allShortestPaths((?n)-[#type*..4]-«>¦»(?m))
+        … #optional MATCH «¦(?n)#hop(), ¦allShortestPaths((?m)-[*..3]-(?n)), »
+        …?p = allShortestPaths((?n)-[#type*..4]-«>¦»(?m))
         UNWIND «#ints AS ?i¦#ints AS ?i¦@node.tags AS ?s¦$rows AS ?w¦#nodes AS ?n¦#rels AS ?r»
         WITH *, «#int AS ?i¦#str AS ?s»;#where
     """,
@@ -190,6 +192,12 @@ _WRITES: Final = {
         DELETE @rel
         DETACH DELETE @path
         FOREACH (?r IN #rels | DELETE ?r)
+    """,
+    "after": """
+        «¦RETURN count(*)¦WITH count(*) AS rows MATCH (n)«--()¦» RETURN rows, n»
+        WITH * MATCH (@node:«Person¦Admin|Firm¦!Admin») RETURN count(*)
+        WITH * RETURN «properties(@node)¦@node {.*}¦size(keys(@node))¦@node:Person¦@rel {.*}»
+        SET «@node.active = true¦@node += {age: 7}¦@rel.weight = 5»
     """,
     "loop": """
         FOREACH (?i IN «$ids¦range(1, 2)¦CASE WHEN @node.id > 3 THEN [1] ELSE [] END» |;

@@ -13,11 +13,11 @@ from tests.oracle.cases import Case, Graph, Statement
 from tests.oracle.grammar import PARAMETERS, RULES, VARIABLES
 from tests.oracle.templates import chosen
 
-__all__ = ["Writer", "graphs", "reads", "statement_of", "transactions", "writes"]
+__all__ = ["SCHEMA", "Writer", "graphs", "reads", "statement_of", "transactions", "writes"]
 
 _SYMBOL: Final = re.compile(r"[#@][a-z_]+|\?[a-z]|;")
 _SORTABLE: Final = ("int", "int", "int", "str", "str", "float", "bool", "date", "ints")
-_SCHEMA: Final = (
+SCHEMA: Final = (
     "CREATE CONSTRAINT person_id FOR (n:Person) REQUIRE n.id IS UNIQUE",
     "CREATE INDEX person_age FOR (n:Person) ON (n.age)",
     "CREATE INDEX person_place FOR (n:Person) ON (n.city, n.name)",
@@ -54,7 +54,7 @@ def graphs(chance: random.Random) -> Iterator[Graph]:
         nodes = [_NODE % (i, i) for i in range(8)]
         edges = [_RELATIONSHIP % (chance.randrange(7), i, chance.randrange(7)) for i in range(10)]
         creation = chosen(chance, f"CREATE {', '.join(nodes + edges)}")
-        yield from [Graph((creation,), chance.choice(((), _SCHEMA)))] * 50
+        yield from [Graph((creation,), chance.choice(((), SCHEMA)))] * 50
 
 
 class _Inapplicable(Exception):
@@ -87,9 +87,9 @@ class Writer:
             with suppress(_Inapplicable):
                 kept = clauses[: chance.randint(1, 3)]
                 names = set(re.findall(r"\w+", " ".join(kept)))
-                deletion = self._phrase("delete", {k: v for k, v in scope.items() if k in names})
-                ending = "«¦RETURN count(*)¦WITH count(*) AS rows MATCH (n)«--()¦» RETURN rows, n»"
-                return statement_of(" ".join([*kept, deletion, chosen(chance, ending)]))
+                bound = {name: kind for name, kind in scope.items() if name in names}
+                deletion = self._phrase("delete", bound)
+                return statement_of(" ".join([*kept, deletion, self._phrase("after", bound)]))
         if chance.random() < 0.2:
             clauses += ["WITH *", self._phrase("read", scope), self._projection("RETURN", scope)]
         elif chance.random() < 0.6:

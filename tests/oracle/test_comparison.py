@@ -12,9 +12,9 @@ from tests.documents import ROOT
 from tests.oracle.answers import Answer, plain
 from tests.oracle.cases import Case, Graph, Statement, single
 from tests.oracle.comparison import differences
-from tests.oracle.corpora import sample
+from tests.oracle.corpora import sample, texts_of
 from tests.oracle.database import Outcome
-from tests.oracle.known import KNOWN
+from tests.oracle.known import KNOWN, subject_of
 from tests.oracle.recording import Recording
 from tests.oracle.report import Report
 from tests.oracle.templates import expansions
@@ -79,9 +79,9 @@ def test_the_commit_is_compared():
 
 
 def test_an_element_loses_only_its_ids_and_the_order_of_its_names():
-    node = Structure(b"N", 7, ["B", "A"], {"z": b"\1", "a": Structure(b"D", 10**11)}, "id")
+    element = Structure(b"N", 7, ["B", "A"], {"z": b"\1", "a": Structure(b"D", 10**11)}, "id")
     expected = {"$Node": [["A", "B"], {"a": {"$Date": [10**11]}, "z": {"$Bytes": "01"}}]}
-    assert repr(plain(node)) == repr(expected)
+    assert repr(plain(element)) == repr(expected)
 
 
 def test_a_recording_is_exact_and_keyed_by_version_graph_and_case(tmp_path):
@@ -100,8 +100,79 @@ def test_a_template_expands_to_each_combination_once():
 
 
 def test_a_seed_determines_its_sample():
-    names = ["patterns", "reads", "writes", "transactions", "schema"]
+    names = ["patterns", "reads", "writes", "transactions", "batches", "joins", "schema"]
     assert sample(names, 1, 30) == sample(names, 1, 30) != sample(names, 2, 30)
+
+
+def test_a_sample_counts_texts_and_not_their_parameters():
+    (cases,) = sample(["batches"], 1, 20).values()
+    assert len(texts_of(cases)) == 20 < len(cases)
+
+
+def node(*labels, **properties):
+    return {"$Node": [[*labels], properties]}
+
+
+INDEXED = Graph((), ("CREATE INDEX FOR (n:A) ON (n.k)",))
+DELETION = {"nodes-deleted": 1}
+
+
+@pytest.mark.parametrize(
+    ("text", "neo4j", "known", "wrong"),
+    [
+        (
+            "MATCH (n:A {k: 3.0}) RETURN n.k, n.v",
+            Answer(rows=[[3.0, 4.0]]),
+            Answer(rows=[[3, 4.0]]),
+            [Answer(rows=[[3, 4]]), Answer(rows=[[4, 4.0]]), Answer(rows=[[3, 4.0]] * 2)],
+        ),
+        (
+            "CREATE (n {k: [1, 2.5]}) RETURN n.k, 1.0",
+            Answer(rows=[[[1.0, 2.5], 1.0]]),
+            Answer(rows=[[[1, 2.5], 1.0]]),
+            [Answer(rows=[[[1, 2.5], 1]])],
+        ),
+        (
+            "MATCH (n), (m) DELETE n RETURN [n,m]",
+            Answer(rows=[[node(), node("B")]], counters=DELETION),
+            Answer(rows=[[node("A"), node("B")]], counters=DELETION),
+            [
+                Answer(rows=rows, counters=DELETION)
+                for rows in ([[node("A"), node("C")]], [[None, node("B")]], [])
+            ],
+        ),
+        (
+            "MATCH (n) SET n.k = n.k + 1 RETURN n {.*}",
+            Answer(rows=[[{"k": 1, "v": 1}], [{"k": 2, "v": 1}]]),
+            Answer(rows=[[{"k": 2, "v": 1}]] * 2),
+            [Answer(rows=[[{"k": 0, "v": 1}]] * 2), Answer(rows=[[{"k": 2, "v": 2}]] * 2)],
+        ),
+        (
+            "UNWIND $rows AS row SET x:A REMOVE y:A",
+            Answer(counters={"labels-added": 3, "labels-removed": 2}),
+            Answer(counters={"labels-added": 1}),
+            [
+                Answer(counters={"labels-added": 2}),
+                Answer(counters={"labels-added": 1, "properties-set": 1}),
+            ],
+        ),
+    ],
+)
+def test_a_rule_excuses_no_other_value_beside_its_own(text, neo4j, known, wrong):
+    def subjects(kotoba):
+        found = differences(single(text, graph=INDEXED), outcome(neo4j), outcome(kotoba))
+        return [*map(subject_of, found)]
+
+    assert [*map(bool, subjects(known))] == [True]
+    assert [subjects(answer) for answer in wrong] == [[None]] * len(wrong)
+
+
+def test_an_error_about_a_live_element_is_not_excused():
+    neo4j = outcome(Answer(rows=[[None]], counters=DELETION))
+    kotoba = outcome(Answer(error="Neo.ClientError.Statement.EntityNotFound"))
+    for returned, subject in (("n.k", "`DELETE`"), ("m.k", None)):
+        (found,) = differences(single(f"MATCH (n), (m) DELETE n RETURN {returned}"), neo4j, kotoba)
+        assert subject_of(found) == subject
 
 
 def test_every_known_difference_has_a_row_in_the_documentation():
