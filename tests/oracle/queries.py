@@ -16,6 +16,9 @@ from tests.oracle.templates import chosen
 __all__ = ["SCHEMA", "Writer", "graphs", "reads", "statement_of", "transactions", "writes"]
 
 _SYMBOL: Final = re.compile(r"[#@][a-z_]+|\?[a-z]|;")
+_ASSIGNMENT: Final = re.compile(r"(?<!ON CREATE )\b(?:SET|REMOVE) (.*?)(?= [A-Z]{3,}\b|$)")
+_TARGET: Final = re.compile(r"(?:^|, )\w+(\.\w+|:| (?=\+?=))")
+"""A property, ``:`` for labels, or a space for a whole map."""
 _SORTABLE: Final = ("int", "int", "int", "str", "str", "float", "bool", "date", "ints")
 SCHEMA: Final = (
     "CREATE CONSTRAINT person_id FOR (n:Person) REQUIRE n.id IS UNIQUE",
@@ -80,6 +83,17 @@ class Writer:
         )
 
     def write(self) -> Statement:
+        """The result does not depend on the order of the rows, which the reads leave open."""
+        statement = self._any_write()
+        while _overwrites(statement.text):
+            statement = self._any_write()
+        if not _ASSIGNMENT.search(statement.text):
+            return statement
+        # Neo4j does not take keys() for a read, so it would see the changes of earlier rows.
+        text = re.sub(r"keys\((\w+)\)", r"keys(properties(\1))", statement.text)
+        return statement._replace(text=text)
+
+    def _any_write(self) -> Statement:
         chance, scope = self._chance, {}
         clauses = [self._clauses(scope, chance.choice((0, 0, 1)))]
         clauses += [self._update(scope) for _ in range(chance.choice((1, 1, 2)))]
@@ -190,6 +204,14 @@ class Writer:
 
     def _name(self, letter: str) -> str:
         return f"{letter}{next(self._numbers)}"
+
+
+def _overwrites(text: str) -> bool:
+    """Return True if two clauses may write the same property, or labels."""
+    clauses = [{*_TARGET.findall(items)} for items in _ASSIGNMENT.findall(text)]
+    return any(
+        one & other or " " in one | other for one, other in itertools.combinations(clauses, 2)
+    )
 
 
 def statement_of(text: str, *, ordered: bool = False) -> Statement:
