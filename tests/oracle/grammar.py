@@ -165,7 +165,7 @@ _READS: Final = {
 }
 
 _WRITES: Final = {
-    "key": "coalesce(«@int¦@row.id¦@node.age¦@node.id¦$id¦60», 0)",
+    "key": "coalesce(«@int¦@row.id¦@node.born.month¦@node.id¦$id¦60», 0)",
     "create": """
         CREATE (?n«:Note¦:Note:Admin¦:Person¦» «{age: #int, name: #str}¦$fields¦{born: #date}»)
         CREATE (?n:Person {id: #key + «0¦100»})
