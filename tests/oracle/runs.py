@@ -13,7 +13,7 @@ from benchmarks.neo4j_server import QUICK_START, neo4j_server
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.oracle.cases import Case
 from tests.oracle.comparison import Difference, differences
-from tests.oracle.database import connected
+from tests.oracle.database import Outcome, connected
 from tests.oracle.recording import Recording
 
 __all__ = ["compare", "kotoba_url", "record"]
@@ -23,7 +23,7 @@ _SETTINGS: Final = {"server.memory.pagecache.size": "128m", "dbms.cypher.min_rep
 
 def record(cases: Sequence[Case], recording: Recording) -> None:
     """Ask Neo4j for the outcomes that the recording lacks. If there are none, it is not started."""
-    if not (new := [case for case in cases if recording.get(case) is None]):
+    if not (new := [case for case in cases if not _is_answered(recording.get(case))]):
         return
     version = recording.version
     say(f"starting Neo4j {version}")
@@ -34,6 +34,11 @@ def record(cases: Sequence[Case], recording: Recording) -> None:
     ):
         for case in _by_graph(new, "Neo4j"):
             recording.put(case, database.run(case))
+
+
+def _is_answered(outcome: Outcome | None) -> bool:
+    """A timeout on a busy machine is no answer, so the next run asks again."""
+    return outcome is not None and not any("TimedOut" in it.error for it in outcome.answers)
 
 
 @contextmanager
