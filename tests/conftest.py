@@ -139,7 +139,9 @@ def shared_route_signatures() -> Iterator[None]:
 def patient_statements() -> Iterator[None]:
     """Make statements wait for the column cache. On a slow machine they would read the store."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cluster_core.coordinator.statements.execution.store.PATIENCE_S_MIN", 30)
+        patch.setattr(
+            "cluster_core.coordinator.statements.execution.store.cache_access.PATIENCE_S_MIN", 30
+        )
         yield
 
 

@@ -26,7 +26,7 @@ from pytest import MonkeyPatch  # noqa: PT013
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig, StorageConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher import engine
 from cluster_core.search.workers import SearchRuntime
 from tests.garbage import collect_rarely
@@ -140,12 +140,12 @@ def main(arguments: list[str]) -> int:
         if asked.cache in ("evicting", "reopened"):
             shrink_files(small)
         if asked.cache in ("evicting", "reopened", "sharded"):
-            small.setattr(store, "CACHED_COST_MIN", 0)
-            small.setattr(store, "TRACKED_COST_MIN", 0)
-            small.setattr(store, "CHANGE_COST", 0)
-            small.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+            small.setattr(cache_access, "CACHED_COST_MIN", 0)
+            small.setattr(cache_access, "TRACKED_COST_MIN", 0)
+            small.setattr(cache_access, "CHANGE_COST", 0)
+            small.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
         if asked.cache == "sharded":
-            small.setattr(store, "PATIENCE_S_MIN", 30)
+            small.setattr(cache_access, "PATIENCE_S_MIN", 30)
             with forced_sharding():
                 work = _sharded_failures(asked.folder, scenarios, config, is_whole=not asked.only)
                 failures = runner.run(work)

@@ -30,7 +30,7 @@ from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.coordinator.derived import cache_builds, column_cache
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.expressions import cached_texts
 from tests.app.peers.nodes import until
 from tests.cluster_core.cypher.town import rows_of
@@ -78,8 +78,8 @@ async def answers(node):
 @pytest.fixture(scope="module", autouse=True)
 def _eager():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", 0)
-        patch.setattr(store, "PATIENCE_S_MIN", 60)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "PATIENCE_S_MIN", 60)
         patch.setattr(column_cache, "SAVE_S", 3_600)
         patch.setattr(pages, "CHUNK_BITS", 6)
         patch.setattr(external_sort, "BLOCK_BYTES", 4_000)
@@ -295,13 +295,13 @@ async def test_turning_the_cache_off_deletes_its_files(path):
 
 
 async def test_a_short_statement_reads_the_store_until_it_pays_to_read_back(path, monkeypatch):
-    monkeypatch.setattr(store, "COST_BYTES", 0)
+    monkeypatch.setattr(cache_access, "COST_BYTES", 0)
     async with started(path, 1 << 20) as node:
         count, metrics = "MATCH (a:A) RETURN count(*)", node.node.column_metrics
         await rows_of(node, count)
         await node.node.default.statements.columns._deriving
         node.node.default.statements.columns.latest.shrink(0)
-        monkeypatch.setattr(store, "OFFERED_BYTES_MIN", 4_000)
+        monkeypatch.setattr(cache_access, "OFFERED_BYTES_MIN", 4_000)
         misses = []
         for _ in range(12):
             assert await rows_of(node, count) == [[400]]

@@ -10,7 +10,7 @@ import pytest
 from cluster_core.columns import pages, properties
 from cluster_core.columns.properties import LIST_ITEMS_MAX
 from cluster_core.columns.view import GraphView
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.columns.test_files import started
 from tests.cluster_core.cypher.town import rows_of
@@ -52,14 +52,14 @@ async def answers(node, statements):
 
 async def stored_answers(node, statements):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", math.inf)
+        patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
         return await answers(node, statements)
 
 
 @pytest.mark.parametrize("is_closing", [False, True])
 async def test_lists_survive_eviction_reopening_and_compaction(tmp_path, monkeypatch, is_closing):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 60)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 60)
     monkeypatch.setattr(pages, "CHUNK_BITS", 4)
     monkeypatch.setattr(properties, "DICTIONARY_SHARE", 1 << 30 if is_closing else 1)
     random, statements = Random(49), SHORT + MIXED

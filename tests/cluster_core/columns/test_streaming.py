@@ -14,7 +14,7 @@ from cluster_core.columns.data_file import NoRoom
 from cluster_core.columns.folder import MemoryFile
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig, StorageConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime import result
 from cluster_core.errors import Overloaded
 from tests.cluster_core.columns.test_files import GRAPH, TINY
@@ -48,9 +48,9 @@ LATE = [
 async def node():
     config = ClusterConfig(partition_count=2, storage=StorageConfig(column_cache_bytes_max=TINY))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", 0)
-        patch.setattr(store, "PATIENCE_S_MIN", 60)
-        patch.setattr(store, "OFFERED_BYTES_MIN", 1 << 30)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "PATIENCE_S_MIN", 60)
+        patch.setattr(cache_access, "OFFERED_BYTES_MIN", 1 << 30)
         patch.setattr(pages, "CHUNK_BITS", 6)
         patch.setattr(external_sort, "BLOCK_BYTES", 4_000)
         patch.setattr("cluster_core.columns.table._RUN_BYTES", 4_000)
@@ -76,7 +76,7 @@ def lose_the_file(generation):
 
 async def stored(node, statement):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", float("inf"))
+        patch.setattr(cache_access, "CACHED_COST_MIN", float("inf"))
         return Counter(map(repr, await rows_of(node, statement)))
 
 

@@ -13,7 +13,7 @@ import pytest
 from cluster_core.columns import adjacency, builder, properties, view
 from cluster_core.columns.generation import Generation
 from cluster_core.common.config import ClusterConfig, StorageConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouping
@@ -144,7 +144,7 @@ async def compare_statements(node, random, sparse):
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("seed", range(SEEDS))
 async def test_random_statements_agree_with_brute_force(seed, mode, monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     if mode == MODES[1]:
         shorten_batches(monkeypatch)
     if mode == MODES[3]:

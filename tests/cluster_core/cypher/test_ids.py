@@ -9,7 +9,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.partitions import Partitions
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import elements
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id, integer_id_of
@@ -56,7 +56,7 @@ async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count)
 @pytest.mark.slow
 @pytest.mark.parametrize("pattern", ["(a)-[:T]->(x)", "(a)-[x:T]->()"])
 async def test_the_cache_computes_integer_ids_in_arrays(cluster, monkeypatch, pattern):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(elements, "integer_id", None)
     found = await rows(
         cluster, f"MATCH (a:A) OPTIONAL MATCH {pattern} WHERE a.i > 1 RETURN x, id(x)"
@@ -70,9 +70,9 @@ async def test_the_cache_reads_cids_without_decoding_records(cluster, monkeypatc
     await rows(cluster, "MATCH (:A {i: 7})-->(x) SET x.changed = true")  # a later version
     statement = """MATCH (a:A) OPTIONAL MATCH (a)-[:T]->(x) WHERE a.i > 1
         UNWIND [1, 2] AS n RETURN elementId(x), id(x) ORDER BY a.i"""
-    monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
     expected = await rows(cluster, statement, integer_ids=False)
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(elements, "cid_text", None)
     assert await rows(cluster, statement, integer_ids=False) == expected
     assert len({cid for cid, _ in expected}) == COUNT

@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 async def node(request):
     config = ClusterConfig(partition_count=2, storage=STORAGES[request.param])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0)
         async with single_node(config) as node:
             await rows_of(node, TOWN)
             yield node

@@ -6,7 +6,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import AlreadyExists, ConstraintViolated
 from cluster_core.scan.plan import Comparison, FindNodes
@@ -54,8 +54,8 @@ async def node():
 
 @pytest.fixture(params=[inf, 0], ids=["store", "cache"])
 def source(request, monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", request.param)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", request.param)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)

@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.context import ExecutionContext
 from tests.cluster_core.cypher.town import STORAGES, TOWN, rows_of
@@ -30,7 +30,7 @@ async def node(request):
 def runs(monkeypatch):
     """Weak references to the execution contexts, which only reference counting can free."""
     runs, close = [], ExecutionContext.close
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(
         ExecutionContext, "close", lambda run: runs.append(weakref.ref(run)) or close(run)
     )

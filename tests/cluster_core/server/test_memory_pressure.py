@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, nullcontext
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Overloaded, TooLarge
 from cluster_core.scan.plan import FindNodes, Get
@@ -42,7 +42,7 @@ async def pressure(node):
 
 
 async def test_caches_give_way_and_come_back(monkeypatch):
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
     async with single_node(CONFIG) as node:
         used, columns = node.memory.used_bytes, node.node.default.statements.columns
         total = "MATCH (t:Text) RETURN sum(t.n)"
@@ -134,7 +134,7 @@ async def test_a_batched_statement_returns_its_memory(uncollected, divisor):
 
 
 async def test_a_transaction_that_only_read_returns_its_memory(uncollected, monkeypatch):
-    monkeypatch.setattr(store, "TRACKED_COST_MIN", 1e18)  # it keeps nothing from the cache
+    monkeypatch.setattr(cache_access, "TRACKED_COST_MIN", 1e18)  # it keeps nothing from the cache
     used = uncollected.memory.used_bytes
     transaction = uncollected.begin_cypher(eager_constraints=True)
     await transaction.run("MATCH (t:Text) RETURN t")

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.errors import Overloaded, Terminated, TooLarge
 from tests.cluster_core.single_node import single_node
 
@@ -110,8 +110,8 @@ async def test_a_result_draws_on_the_budget_until_it_is_dropped():
 
 @pytest.mark.parametrize("cached_cost_min", [0, 1e18])
 async def test_large_nodes_are_loaded_a_part_at_a_time(monkeypatch, cached_cost_min):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", cached_cost_min)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 60)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", cached_cost_min)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 60)
     async with single_node(ClusterConfig(partition_count=1)) as node:
         create = "UNWIND range(1, 500) AS i CREATE (:Doc {i: i, text: $text + $text})"
         await node.execute_cypher(create, TEXT)

@@ -13,7 +13,7 @@ from cluster_core.coordinator.derived import (
     cache_advance,
     version_source,
 )
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 
 __all__ = ["ANY_SAVING", "eager_cache", "shrink_files"]
 
@@ -39,12 +39,12 @@ def eager_cache(patience_s: float = 0.05, *, for_writes: bool = False) -> Iterat
     run while versions are appended.
     """
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", 0)
-        patch.setattr(store, "TRACKED_COST_MIN", 0)
-        patch.setattr(store, "CHANGE_COST", 0)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "TRACKED_COST_MIN", 0)
+        patch.setattr(cache_access, "CHANGE_COST", 0)
         if for_writes:
-            patch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
-        patch.setattr(store, "PATIENCE_S_MIN", patience_s)
+            patch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
+        patch.setattr(cache_access, "PATIENCE_S_MIN", patience_s)
         patch.setattr(builder, "TAIL_ROWS_MIN", 32)
         patch.setattr(version_source, "PAGE_VERSIONS", 3)
         patch.setattr(version_source, "PAGE_BYTES", 300)

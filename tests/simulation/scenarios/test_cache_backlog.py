@@ -9,6 +9,7 @@ import pytest
 from cluster_core.coordinator.derived import backlog, column_cache, version_source
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.column_cache import cached, stored_or_cached
 from tests.simulation.schedules.footprints import start, unresolved
@@ -22,8 +23,8 @@ HOP = "MATCH (:A)-[:T]->(b) RETURN b.n"
 
 @pytest.fixture(autouse=True)
 def _scaled_down(monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 0.2)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 0.2)
     monkeypatch.setattr(backlog, "CHANGE_S", 0.002)
 
 
@@ -39,7 +40,7 @@ def test_a_cheap_statement_does_not_wait_behind_a_large_transaction():
         async with unresolved(world, BATCH):
             began = world.loop.time()
             assert await stored_or_cached(node, HOP) == [4]
-            assert world.loop.time() - began < store.PATIENCE_S_MIN / 4
+            assert world.loop.time() - began < cache_access.PATIENCE_S_MIN / 4
         await asyncio.sleep(2 * column_cache.RETRY_S)
         await stored_or_cached(node, "CREATE (:Post)")
         assert await cached(node, "MATCH (p:Post) RETURN count(*)") == [41]
@@ -95,7 +96,7 @@ def test_a_costly_statement_waits_while_the_advance_progresses(
         return await read_page(self, request)
 
     async def costly(self, cost, *rest):
-        return await columns(self, 0.1 / store.COST_S, *rest)
+        return await columns(self, 0.1 / cache_access.COST_S, *rest)
 
     async def scenario(world):
         node = await warm(world)

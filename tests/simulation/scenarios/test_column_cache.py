@@ -23,7 +23,7 @@ from cluster_core.coordinator.derived import (
 )
 from cluster_core.coordinator.derived.version_arrays import visible_in
 from cluster_core.coordinator.derived.version_source import VersionSource
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.errors import KotobaError, NoLeader, Unavailable
 from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.query import cached_scans
@@ -100,7 +100,7 @@ def test_statements_wait_for_a_young_advance_but_not_for_a_stuck_one(monkeypatch
             began = world.loop.time()
             assert await stored_or_cached(node) == [0, 0, 0, 1]
             waits.append(round(world.loop.time() - began))
-        assert (waits, metrics_of(node).misses) == ([store.PATIENCE_S_MIN, 0], 2)
+        assert (waits, metrics_of(node).misses) == ([cache_access.PATIENCE_S_MIN, 0], 2)
         go_on.set()
         await asyncio.sleep(0.1)
         assert await cached(node) == [0, 0, 0, 1]
@@ -113,7 +113,7 @@ def test_statements_wait_longer_for_an_advance_over_slow_links():
         vertices = await populated(world)
         node = next(it for it in world.nodes if len(it.cluster.node.host.replicas) in (2, 3, 4))
         await cached(node)
-        store.PATIENCE_S_MIN = 0.05  # play_cached restores it
+        cache_access.PATIENCE_S_MIN = 0.05  # play_cached restores it
         world.network.distance = lambda source, target: 0.04
         for vertex in vertices.values():
             await update(node, vertex, n=1)

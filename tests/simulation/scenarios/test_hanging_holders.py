@@ -8,7 +8,8 @@ from contextlib import contextmanager
 import pytest
 
 from cluster_core.coordinator.derived.search import sharded
-from cluster_core.coordinator.statements.execution import fragment_server, store
+from cluster_core.coordinator.statements.execution import fragment_server
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.replication.messaging.rpc import REPLY, REQUEST
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.forced_sharding import forced_sharding
@@ -27,7 +28,7 @@ WORK = {"fragment": (fragment_server, "run_fragment"), "search": (sharded, "_ans
 @pytest.fixture(autouse=True)
 def costly_statements(monkeypatch):
     """Make a statement worth a long wait for the cache, and split its pieces into many requests."""
-    monkeypatch.setattr(store, "COST_S", 1)
+    monkeypatch.setattr(cache_access, "COST_S", 1)
     with forced_sharding(small_answers=True), eager_cache():
         yield
 

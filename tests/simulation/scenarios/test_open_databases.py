@@ -14,6 +14,7 @@ from cluster_core.common.types import META_GROUP
 from cluster_core.coordinator.derived import column_cache
 from cluster_core.coordinator.derived.search import memory
 from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher import engine
 from cluster_core.errors import NoLeader, NotFound, Terminated, TooLarge
 from cluster_core.graph.model.events import Change, ClusterEvent
@@ -51,7 +52,7 @@ def with_storage(**settings):
 @pytest.fixture
 def always_cached(monkeypatch):
     monkeypatch.setattr(store.SnapshotStore, "wants_columns", lambda self, cost: True)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
 
 
 def test_databases_have_their_own_data_and_constraints_on_every_server():

@@ -15,7 +15,7 @@ from cluster_core.common.deadlines import within
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.derived import column_cache, gathers, sharding
 from cluster_core.coordinator.derived.gathers import GatherServer
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.errors import NoLeader
 from tests.simulation.schedules.column_cache import play_cached
@@ -128,7 +128,7 @@ def test_a_sharded_cache_answers_like_a_whole_one(monkeypatch, budget):
     monkeypatch.setattr(gathers, "RESPONSE_BYTES", 10)
     monkeypatch.setattr(gathers, "_RUN_ROWS", 3)
     monkeypatch.setattr(gathers, "CACHED_EDGES_MIN", 3)
-    monkeypatch.setattr(store, "OFFERED_BYTES_MIN", 1 << 30)
+    monkeypatch.setattr(cache_access, "OFFERED_BYTES_MIN", 1 << 30)
 
     async def scenario(world):
         await populate(world)
@@ -243,7 +243,7 @@ def test_a_cache_is_sharded_while_the_graph_exceeds_its_budget_and_servers_lack_
     monkeypatch, caplog
 ):
     caplog.set_level("INFO", "kotoba.columns")
-    monkeypatch.setattr(store, "OFFERED_BYTES_MIN", 1 << 30)
+    monkeypatch.setattr(cache_access, "OFFERED_BYTES_MIN", 1 << 30)
 
     async def scenario(world):
         await populate(world)

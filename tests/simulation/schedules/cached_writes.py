@@ -15,8 +15,8 @@ import pytest
 
 from cluster_core.columns import read_log
 from cluster_core.common.types import Digest
-from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.execution.retry import RetryLoop
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads import read_tracker
 from cluster_core.graph.requests.operations import (
     CreateEdge,
@@ -40,7 +40,7 @@ _LIKED: Final = "MATCH (p:Person) UNWIND [1] AS unfused MATCH (p)-[l:LIKES]->(m)
 def _cached_prefixes(limit: tuple[object, str] | None = None) -> Iterator[None]:
     """Send writing statements to the cache. With a ``limit``, every read exceeds that one."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+        patch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
         if limit is not None:
             patch.setattr(*limit, 0)
         yield
@@ -160,7 +160,7 @@ async def change_widened_loads(world: World) -> None:
             reading = f"""MATCH (p:Person) CREATE (:Run{number})
                 WITH p MATCH (p)-[l:LIKES]->(m) WHERE l.n + m.n = 0"""
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr(store, "CHANGE_COST", -2 * ANY_SAVING)  # no overlay
+                patch.setattr(cache_access, "CHANGE_COST", -2 * ANY_SAVING)  # no overlay
                 patch.setattr(read_tracker, "LISTED_PER_CHANGE", 0)
                 found = await _interleaved(node, reading, *operations)
             assert found[0] == expected[0], "committed after a write unseen"

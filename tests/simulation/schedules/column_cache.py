@@ -18,7 +18,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.generation import INDEX_MISSES
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest, GroupId, Timestamp
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.errors import Conflict, Unavailable
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import (
@@ -378,7 +378,7 @@ async def _require_conflict(node: SimNode, reading: str, operation: Operation) -
 async def _look_up(node: SimNode, key: int) -> list[Any]:
     """Read by key with the plan for the store."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", math.inf)
+        patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
         return await stored_or_cached(node, f"MATCH (u:User {{key: {key}}}) RETURN u.n")
 
 
@@ -464,7 +464,7 @@ def play_cached(
 ) -> None:
     """Run a schedule with statements that wait for the cache as long as it takes."""
     with eager_cache(patience_s=2.0), pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "SHORT_ADVANCE_SHARE", math.inf)
+        patch.setattr(cache_access, "SHORT_ADVANCE_SHARE", math.inf)
         world = simulate(
             seed, schedule, nodes=nodes, config=config or SCHEDULES.get(schedule, IDLE)
         )

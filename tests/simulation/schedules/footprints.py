@@ -14,7 +14,8 @@ from typing import Any, Final, NamedTuple
 
 import pytest
 
-from cluster_core.coordinator.statements.execution import retry, store
+from cluster_core.coordinator.statements.execution import retry
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.column_cache import stored_or_cached
@@ -104,14 +105,14 @@ async def read_beside(write: str, world: World, *, from_cache: bool = False) -> 
     statement, blocked = WRITES[write]
     await start(world)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", 0 if from_cache else math.inf)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0 if from_cache else math.inf)
         before = await asyncio.gather(*read_all())
         async with unresolved(world, statement):
             during = read_all()
             await asyncio.sleep(_PROMPT_S)
             waiting = {name for name, read in zip(_READS, during, strict=True) if not read.done()}
         answers = await asyncio.gather(*during)
-        patch.setattr(store, "CACHED_COST_MIN", math.inf)
+        patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
         after = await asyncio.gather(*read_all())
     assert after != before
     assert answers == after, f"a skipped intent changed an answer: {answers}, then {after}"

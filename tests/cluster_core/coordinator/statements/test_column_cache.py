@@ -13,7 +13,7 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.derived import cache_builds
 from cluster_core.coordinator.derived.column_cache import ColumnCache
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from tests.cluster_core.single_node import single_node
 
 SUM = "MATCH (i:Item) RETURN sum(i.n)"
@@ -21,8 +21,8 @@ SUM = "MATCH (i:Item) RETURN sum(i.n)"
 
 @pytest.fixture
 async def node(monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
     async with single_node(ClusterConfig(partition_count=2)) as node:
         yield node
 

@@ -15,7 +15,8 @@ from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.coordinator.derived import gathers, sharding
 from cluster_core.coordinator.statements import results
-from cluster_core.coordinator.statements.execution import fragment_server, scatter, store
+from cluster_core.coordinator.statements.execution import fragment_server, scatter
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher import engine
 from cluster_core.cypher.engine import prepare
@@ -132,9 +133,9 @@ def sharded(monkeypatch):
     monkeypatch.setattr(sharding, "FORCED", True)
     monkeypatch.setattr(cid_assignment, "COLOCATING_CHANGES_MAX", 0)  # spreads the nodes
     monkeypatch.setattr(engine, "SCATTERED_COST_MIN", 0)
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
-    monkeypatch.setattr(store, "TRACKED_COST_MIN", 0)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "TRACKED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
 
 
 def on_five_servers(scenario) -> None:
@@ -176,7 +177,7 @@ def rows_of(text, result):
 @contextmanager
 def on_the_store():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", math.inf)
+        patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
         yield
 
 
@@ -652,7 +653,7 @@ def test_the_reads_of_pieces_enter_the_read_set(monkeypatch, listed_max) -> None
 
 @pytest.mark.full
 def test_a_statement_that_writes_scatters_its_reads(monkeypatch) -> None:
-    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", -1e30)
+    monkeypatch.setattr(cache_access, "PREFIX_SAVING_MIN", -1e30)
 
     async def scenario(world):
         for text in (

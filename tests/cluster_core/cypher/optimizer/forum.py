@@ -13,7 +13,7 @@ from unittest import mock
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads import statistics
 from cluster_core.cypher import engine
 from tests.cluster_core.cypher.town import STORAGES, resample, rows_of
@@ -105,10 +105,10 @@ def on_forum(mode, communities, work, servers=1):
         for bound in ("PER_PARTITION", "RECORDS_MAX", "RECORD_BYTES_MAX"):
             patch.setattr(statistics, bound, 1 << 30)
         patch.setattr(statistics, "SAMPLE_TTL_S", (3600, 3600))
-        patch.setattr(store, "CACHED_COST_MIN", 0)
-        patch.setattr(store, "TRACKED_COST_MIN", 0)
-        patch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
-        patch.setattr(store, "PATIENCE_S_MIN", 30)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "TRACKED_COST_MIN", 0)
+        patch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
+        patch.setattr(cache_access, "PATIENCE_S_MIN", 30)
         patch.setattr(engine, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
         play(0, scenario, nodes=servers, config=config)
     return results[0]

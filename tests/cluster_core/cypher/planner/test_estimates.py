@@ -5,6 +5,7 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from tests.cluster_core.cypher.town import resample, rows_of
 from tests.cluster_core.single_node import single_node
 
@@ -30,11 +31,11 @@ async def node(request):
             "CALL db.awaitIndexes()",
         ):
             with pytest.MonkeyPatch.context() as patch:  # the cache is built from the whole graph
-                patch.setattr(store, "PREFIX_SAVING_MIN", float("inf"))
+                patch.setattr(cache_access, "PREFIX_SAVING_MIN", float("inf"))
                 await rows_of(node, statement, size=request.param)
         await resample(node)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(store, "PATIENCE_S_MIN", 30)
+            patch.setattr(cache_access, "PATIENCE_S_MIN", 30)
             await rows_of(
                 node,
                 "UNWIND range(0, 999) AS i MATCH (:Person {id: i})-[:FOLLOWS]->(p) RETURN count(p)",

@@ -11,7 +11,7 @@ import pytest_asyncio
 
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.cached.var_length import CachedReach
 from tests.cluster_core.cypher.path_patterns import Pattern, random_edges
 from tests.cluster_core.cypher.runtime.test_path_patterns_differential import SEEDS, create
@@ -29,7 +29,7 @@ BELOW = 2 * (RUNGS - 1)
 async def ladder(request):
     config = ClusterConfig(partition_count=2, storage=STORAGES[request.param])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0)
         async with single_node(config) as node:
             await rows_of(
                 node,
@@ -135,7 +135,7 @@ async def compare_searches(node, random):
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("seed", range(SEEDS))
 async def test_searches_agree_with_brute_force(seed, storage, monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     random = Random(f"reach {seed} {storage}")
     async with single_node(ClusterConfig(partition_count=2, storage=STORAGES[storage])) as node:
         assert await compare_searches(node, random) > 10
@@ -169,11 +169,11 @@ async def test_cycles_on_arrays_agree_with_those_of_single_rows(seed, monkeypatc
             where = random.choice(["", "WHERE all(it IN r WHERE it.w <> a.k % 7)"])
             statement = f"""MATCH (a:N){before}-[r*1..{most}]-(b) {where}
                 RETURN a.k AS a, b.k AS b, min(size(r)) ORDER BY a, b"""
-            monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf)
+            monkeypatch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
             expected = await rows_of(node, statement)
             with monkeypatch.context() as patch:
-                patch.setattr(store, "CACHED_COST_MIN", 0)
-                patch.setattr(store, "PATIENCE_S_MIN", 60)
+                patch.setattr(cache_access, "CACHED_COST_MIN", 0)
+                patch.setattr(cache_access, "PATIENCE_S_MIN", 60)
                 assert await rows_of(node, statement) == expected, statement
                 patch.setattr(GraphView, "sizes", lambda *_: iter(lambda: 7, 0))
                 assert await rows_of(node, statement) == expected, statement

@@ -12,6 +12,7 @@ from cluster_core.columns.data_file import NoRoom
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures.algo import from_cache
 from tests.cluster_core.cypher.town import rows_of
@@ -29,7 +30,7 @@ PATHS = """MATCH (n {i: 2}) CALL algo.dijkstra(apoc.map.merge($config, {sourceNo
 
 @pytest.fixture
 async def node(monkeypatch):
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
     monkeypatch.setattr(from_cache, "VECTOR_ROWS", 2)
     async with single_node(ClusterConfig(partition_count=2)) as node:
         await rows_of(node, GRAPH)

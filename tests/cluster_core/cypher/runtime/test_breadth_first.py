@@ -13,7 +13,7 @@ from cluster_core.columns import dense_ids
 from cluster_core.columns.traversal import Traversal
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.cached import shortest_path
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.paths import distances, repeat, select_paths
@@ -42,7 +42,7 @@ async def connect(node, label, edges):
 
 @pytest.fixture(autouse=True)
 def _cached(monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=SEEDS)
@@ -88,7 +88,7 @@ async def on_both(node, random, statement):
         shrink_bounds(patch, random)
         cached = await rows_of(node, statement)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", math.inf)
+        patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
         return cached, await rows_of(node, statement)
 
 

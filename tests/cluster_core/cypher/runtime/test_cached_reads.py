@@ -6,7 +6,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.graph.model.values import INT_MAX
 from tests.cluster_core.cypher.town import plan_of, resample, rows_of, value_of
@@ -135,13 +135,13 @@ async def test_profile_has_the_time_of_each_operator(node):
     ],
 )
 async def test_profile_tells_columns_from_rows(node, rest, expected, monkeypatch):
-    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", 1)
+    monkeypatch.setattr(cache_access, "PREFIX_SAVING_MIN", 1)
     steps = await plan_of(node, f"PROFILE MATCH (n:N) {rest}")
     assert {step.name: step.execution for step in steps}.items() >= expected.items()
     assert not any(step.execution for step in await plan_of(node, f"EXPLAIN MATCH (n:N) {rest}"))
 
 
 async def test_a_lookup_tells_apart_integers_with_one_float_key(node, monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     await rows_of(node, "MATCH (n:N) RETURN n.id ORDER BY n.wide LIMIT 1")  # builds the index
     assert await rows_of(node, "MATCH (n:N {wide: $wide}) RETURN n.id", wide=BIG - 5) == [[5]]

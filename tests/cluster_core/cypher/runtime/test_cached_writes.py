@@ -12,7 +12,8 @@ from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.read_log import EntityClass
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import retry, store
+from cluster_core.coordinator.statements.execution import retry
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.reads.cached_reads import _fewest
 from cluster_core.coordinator.statements.reads.read_tracker import PREDICATES_MAX
 from cluster_core.cypher.errors import CypherError
@@ -92,8 +93,8 @@ async def compare_writes(cached, stored, random):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 async def test_writes_after_cached_reads_agree_with_the_store(seed, monkeypatch):
-    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
     async with (
         single_node(ClusterConfig(partition_count=2)) as cached,
         single_node(ClusterConfig(partition_count=2, storage=NO_CACHE)) as stored,
@@ -105,7 +106,7 @@ async def test_writes_after_cached_reads_agree_with_the_store(seed, monkeypatch)
 
 @pytest.fixture
 async def users(monkeypatch):
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 30)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 30)
     async with single_node(ClusterConfig(partition_count=2)) as node:
         await rows_of(node, "CREATE CONSTRAINT FOR (u:User) REQUIRE u.id IS UNIQUE")
         await rows_of(node, "CALL db.awaitIndexes()")
@@ -190,7 +191,7 @@ INCREMENTS = "MATCH (u:User) RETURN DISTINCT u.n - u.id AS more ORDER BY more"
 
 @pytest.mark.slow
 async def test_no_batch_commits_twice_when_the_cache_fails(users, monkeypatch):
-    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+    monkeypatch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
     fail_after_the_first_scanned_batches(monkeypatch)
     await rows_of(users, BATCHED)
     assert users.node.column_metrics.misses == 1
@@ -199,7 +200,7 @@ async def test_no_batch_commits_twice_when_the_cache_fails(users, monkeypatch):
 
 @pytest.mark.slow
 async def test_batches_with_too_many_rows_to_hold_back_read_the_store(users, monkeypatch):
-    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+    monkeypatch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
     monkeypatch.setattr(materialize, "_HELD_SHARE", 1 << 10)
     await rows_of(users, BATCHED)
     assert users.node.column_metrics.misses == 1
@@ -208,7 +209,7 @@ async def test_batches_with_too_many_rows_to_hold_back_read_the_store(users, mon
 
 @pytest.mark.slow
 async def test_a_statement_does_not_start_again_once_it_has_left_the_cache(users, monkeypatch):
-    monkeypatch.setattr(store, "PREFIX_SAVING_MIN", ANY_SAVING)
+    monkeypatch.setattr(cache_access, "PREFIX_SAVING_MIN", ANY_SAVING)
     fail_after_the_first_scanned_batches(monkeypatch)
     statement = """MATCH (:Item) WITH 1 AS one LIMIT 1
         CALL apoc.periodic.iterate('MATCH (u:User) UNWIND range(1, 20) AS k RETURN u, k',

@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouped_subplan
 from cluster_core.cypher.runtime.grouped_subplan import GroupedSubplan
@@ -74,8 +74,8 @@ async def node(request):
     edges = [[random.randrange(NODES - 4), random.randrange(NODES), k] for k in range(70)]
     config = ClusterConfig(partition_count=2, storage=STORAGES[request.param], limits=limits)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "CACHED_COST_MIN", 0)
-        patch.setattr(store, "PATIENCE_S_MIN", 30)
+        patch.setattr(cache_access, "CACHED_COST_MIN", 0)
+        patch.setattr(cache_access, "PATIENCE_S_MIN", 30)
         async with single_node(config) as node:
             await rows_of(node, "UNWIND $nodes AS v CREATE (n:N) SET n = v", nodes=nodes)
             await rows_of(

@@ -13,7 +13,7 @@ import pytest_asyncio
 
 from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.functions import aggregates
 from cluster_core.cypher.runtime import grouping, pipeline
@@ -33,8 +33,8 @@ LIMIT = 64 << 20
 
 @pytest.fixture(autouse=True)
 def always_cached(monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 10)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 10)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

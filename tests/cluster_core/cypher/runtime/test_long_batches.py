@@ -13,7 +13,7 @@ import pytest_asyncio
 from cluster_core.columns.arrays import VECTOR_ROWS
 from cluster_core.columns.dense_ids import DenseIds
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.cached import var_length
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.expressions.kernels import limits
@@ -37,7 +37,7 @@ LIMITS = LimitConfig(cypher_memory_bytes_max=16 << 20)
 
 @pytest.fixture(autouse=True)
 def always_cached(monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

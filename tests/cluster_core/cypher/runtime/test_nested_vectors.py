@@ -16,7 +16,7 @@ import pytest_asyncio
 
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouping
@@ -252,13 +252,13 @@ async def test_vectors_agree_with_rows(node, seed, ran, monkeypatch):
         ending = expanded(random, random.choice(ENDINGS), random.randint(1, 3))
         statement = f"{COLLECTED} {random.choice(SOURCES)} {ending}"
         with monkeypatch.context() as patch:
-            patch.setattr(store, "CACHED_COST_MIN", math.inf)
+            patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
             patch.setattr(evaluators, "KERNEL_ROWS_MIN", math.inf)
             patch.setattr(loops, "COLUMN_ITEMS_MIN", math.inf)
             expected = await outcome(node, statement)
         with monkeypatch.context() as patch:
             mode = random.choice(["cache", "cache", "cache", "short batches", "store"])
-            patch.setattr(store, "CACHED_COST_MIN", math.inf if mode == "store" else 0)
+            patch.setattr(cache_access, "CACHED_COST_MIN", math.inf if mode == "store" else 0)
             if mode == "short batches":
                 patch.setattr("cluster_core.columns.view.LIGHT_GROWTH", 1)
                 patch.setattr(GraphView, "limit_batches", lambda view, _: limit_batches(view, 9))

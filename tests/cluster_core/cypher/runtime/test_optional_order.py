@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from tests.cluster_core.cypher.town import STORAGES, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -31,7 +31,7 @@ async def node(request):
 )
 @pytest.mark.parametrize("inputs", [120, 5])
 async def test_rows_without_a_match_keep_their_place(node, monkeypatch, clause, inputs):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     monkeypatch.setattr("cluster_core.cypher.runtime.context.VECTOR_ROWS", 250 + 20 * inputs)
     keys = await value_of(
         node,

@@ -17,7 +17,7 @@ from cluster_core.columns import builder, overlay
 from cluster_core.columns.data_file import CacheFailed
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import result as result_buffer
 from cluster_core.cypher.runtime.expressions import evaluators
@@ -87,8 +87,8 @@ def patch():
 @contextmanager
 def on_the_store():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store, "TRACKED_COST_MIN", math.inf)
-        patch.setattr(store, "PREFIX_SAVING_MIN", math.inf)
+        patch.setattr(cache_access, "TRACKED_COST_MIN", math.inf)
+        patch.setattr(cache_access, "PREFIX_SAVING_MIN", math.inf)
         yield
 
 

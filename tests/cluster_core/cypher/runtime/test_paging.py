@@ -10,7 +10,7 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig, StorageConfig
 from cluster_core.coordinator.derived import column_cache
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher import engine
 from cluster_core.cypher.notifications import UNSTABLE_PAGE
 from cluster_core.cypher.planner import patterns
@@ -97,7 +97,7 @@ def test_pages_agree_whichever_server_cache_and_plan_reads_them(mode, statements
             size = len(expected) // 3 + 1
             for cost_min, is_led in (0, True), (0, False), (math.inf, True), (math.inf, False):
                 with pytest.MonkeyPatch.context() as patch:
-                    patch.setattr(store, "CACHED_COST_MIN", cost_min)
+                    patch.setattr(cache_access, "CACHED_COST_MIN", cost_min)
                     patch.setattr(engine, "_programs", engine._ProgramCache())
                     patch.setattr(patterns.GraphPlanner, "_first", 2)
                     if not is_led:
@@ -139,7 +139,7 @@ def test_pages_agree_after_eviction_and_reopening(database, cache_bytes, mode, m
         async def check():
             for text in STATEMENTS[:6]:
                 with monkeypatch.context() as patch:
-                    patch.setattr(store, "CACHED_COST_MIN", math.inf)
+                    patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
                     expected = await rows(first, text, "SKIP 0")
                 pages = zip(world.nodes, ["LIMIT 3", "SKIP 3 LIMIT 3", "SKIP 6"], strict=True)
                 found = [row for server, page in pages for row in await rows(server, text, page)]
@@ -184,7 +184,7 @@ def test_a_first_page_has_the_order_of_later_ones_or_a_warning(mode, monkeypatch
         first = await run(f"{text} LIMIT 50")
         assert (len(first.rows), list(first.notifications)) == (50, [UNSTABLE_PAGE])
 
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     with mode(), eager_cache(patience_s=30):
         play(0, scenario, nodes=3, config=CONFIG)
 

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.planner import selectors
 from cluster_core.cypher.runtime.paths import select_paths
 from tests.cluster_core.cypher.path_patterns import NODES, Pattern, random_edges
@@ -61,7 +61,7 @@ async def compare_patterns(node, random):
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("seed", range(SEEDS))
 async def test_random_path_patterns_agree_with_brute_force(seed, storage, monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     if seed % 2:  # far ends are discovered by the search, and paths come in short batches
         monkeypatch.setattr(selectors, "_FAR_ENDS_MAX", 0)
         monkeypatch.setattr(select_paths, "_PATHS_AT_A_TIME", 2)

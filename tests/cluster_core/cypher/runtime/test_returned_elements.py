@@ -7,7 +7,7 @@ import pytest
 
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime import context, result
 from cluster_core.cypher.runtime.cached import store as cached_store
 from cluster_core.cypher.sizes import ITEM_BYTES, weight
@@ -32,7 +32,7 @@ async def test_a_repeated_node_is_decoded_once_and_counted_in_every_row(monkeypa
     monkeypatch.setattr(GraphView, "records", lambda *it: decoded.extend(it[1]) or records(*it))
     monkeypatch.setattr(result.ResultBuffer, "add", measured)
     monkeypatch.setattr(cached_store, "_RECORDS_AT_A_TIME", 7)
-    monkeypatch.setattr(store, "PATIENCE_S_MIN", 60)
+    monkeypatch.setattr(cache_access, "PATIENCE_S_MIN", 60)
     values = [{key: random.choice(VALUES) for key in "xyz"} | {"k": k} for k in range(NODES)]
     async with single_node(ClusterConfig(partition_count=2)) as node:
         await rows_of(node, "UNWIND $values AS it CREATE (n:N) SET n = it", values=values)
@@ -40,7 +40,7 @@ async def test_a_repeated_node_is_decoded_once_and_counted_in_every_row(monkeypa
         await rows_of(node, "MATCH (a:N {k: 3}) SET a:Later, a.day = date('2020-02-29')")
         answers = []
         for cost in (math.inf, 0):
-            monkeypatch.setattr(store, "CACHED_COST_MIN", cost)
+            monkeypatch.setattr(cache_access, "CACHED_COST_MIN", cost)
             rows = await rows_of(node, "MATCH (a:N)-[t]->(b) RETURN a, t, b ORDER BY a.k, b.k")
             answers.append([[it.record for it in row] for row in rows])
             empty = ITEM_BYTES + context.size_of(Node(b""))

@@ -9,7 +9,7 @@ import pytest_asyncio
 
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.runtime.cached import shortest_path as cached_paths
 from cluster_core.cypher.runtime.cached.store import CachedStore
@@ -52,12 +52,12 @@ async def node():
 
 @pytest.fixture(autouse=True)
 def _on_the_store(monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
 
 
 @pytest.fixture(params=[0, math.inf], ids=["cache", "store"])
 def _on_either(request, monkeypatch):
-    monkeypatch.setattr(store, "CACHED_COST_MIN", request.param)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", request.param)
 
 
 @pytest.fixture
@@ -140,7 +140,7 @@ def trails(edges, start, arrow, most):
 @pytest.mark.parametrize("seed", range(14))
 async def test_shared_searches_agree_with_brute_force(node, monkeypatch, seed):
     chance = random.Random(seed)
-    monkeypatch.setattr(store, "CACHED_COST_MIN", math.inf if seed < 12 else 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", math.inf if seed < 12 else 0)
     if seed % 2:  # levels of several batches, output in several batches, and evictions
         monkeypatch.setattr(shortest_path, "BATCH", 2)
         monkeypatch.setattr(shortest_path, "_IDLE_MEMORY_SHARE", 1 / 2_000)
@@ -228,7 +228,7 @@ async def test_a_search_on_arrays_finds_a_path_as_short_as_one_on_objects(node, 
                 nodes(p)[i] IN [startNode(relationships(p)[i]), endNode(relationships(p)[i])])"""
         ends, results = dict(zip("ab", dice.sample(range(30), 2), strict=True)), []
         for cost in (0, math.inf):
-            monkeypatch.setattr(store, "CACHED_COST_MIN", cost)
+            monkeypatch.setattr(cache_access, "CACHED_COST_MIN", cost)
             results.append(await rows_of(node, statement, **ends))
         assert results[0] == results[1], f"{statement} with {ends}"
         assert all(is_valid for _, is_valid in results[0])
@@ -239,7 +239,7 @@ async def test_a_search_on_arrays_finds_a_path_as_short_as_one_on_objects(node, 
 
 async def test_a_predicate_need_not_hold_for_a_relationship_that_leads_back(node, monkeypatch):
     await create(node, "Loop", 2, [[0, 0, 0], [0, 1, 1]])
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     statement = """MATCH (a:Loop {i: 0}), (b:Loop {i: 1}) MATCH p = shortestPath((a)-[*]->(b))
         WHERE all(r IN relationships(p) WHERE 1 / r.w > 0) RETURN length(p)"""
     assert await value_of(node, statement) == 1
@@ -250,7 +250,7 @@ async def test_predicates_read_many_relationships_from_the_cache(node, monkeypat
     await create(node, "Star", 102, [[0, 1 + i // 2, i % 2] for i in range(200)] + [[7, 101, 1]])
     loaded, load = [], CachedStore.load
     monkeypatch.setattr(CachedStore, "load", lambda it, some: loaded.extend(some) or load(it, some))
-    monkeypatch.setattr(store, "CACHED_COST_MIN", 0)
+    monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     statement = """MATCH (a:Star {i: 0}), (b:Star {i: 101}) MATCH p = allShortestPaths((a)-[*]->(b))
         WHERE all(r IN relationships(p) WHERE r.w = 1) RETURN [r IN relationships(p) | r.k]"""
     assert await value_of(node, statement) == [13, 200]

@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from cluster_core.columns.view import GraphView
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime import grouping
 from cluster_core.cypher.runtime.expressions import evaluators, vectorized
@@ -127,13 +127,13 @@ async def test_vectors_agree_with_rows(node, monkeypatch, kind, expressions):
             statement = f"MATCH (n:N) WITH n.k AS k, {expression} AS x {ending}"
             with monkeypatch.context() as patch:
                 set_thresholds(patch, math.inf)
-                patch.setattr(store, "CACHED_COST_MIN", math.inf)
+                patch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
                 patch.setattr(sorting, "_best", lambda *_: None)
                 expected = await outcome(node, statement)
             with monkeypatch.context() as patch:
                 set_thresholds(patch, 2)
                 cost, rows = random.choice([(0, 100), (0, 100), (0, 16), (math.inf, 100)])
-                patch.setattr(store, "CACHED_COST_MIN", cost)
+                patch.setattr(cache_access, "CACHED_COST_MIN", cost)
                 patch.setattr(GraphView, "sizes", lambda *_, rows=rows: repeat(rows))
                 assert await outcome(node, statement) == expected, (statement, cost, rows)
     assert all(ran[name] for name in names), ran

@@ -1,0 +1,163 @@
+"""``cypher.store.CacheAccess``: when a statement reads the column cache, and how long it waits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import (
+    Iterable,
+    Sequence,
+)
+from typing import Final
+
+from cluster_core.columns.arrays import Spend
+from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.statistics import CacheStatistics
+from cluster_core.columns.view import GraphView
+from cluster_core.common.deadlines import left_ms
+from cluster_core.coordinator.statements.execution.scatter import FragmentClient
+from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends
+from cluster_core.coordinator.statements.results import (
+    with_elements,
+)
+from cluster_core.coordinator.statements.writes.cache_overlay import overlay_of
+from cluster_core.coordinator.statements.writes.elements import is_new
+from cluster_core.cypher.functions.apoc.virtual import is_virtual
+from cluster_core.cypher.values import Datum, Element, Relationship
+from cluster_core.scan.host import ReadPoint
+
+__all__ = ["StoreCacheAccess"]
+
+CACHED_COST_MIN: Final = 60
+"""A cheaper statement, such as one lookup by key, reads the store. It then waits only for the
+partitions and the intents that it touches, while the cache waits for all.
+"""
+TRACKED_COST_MIN: Final = 1_000
+"""The same in a transaction that may write, where the cache's read set is the wider one."""
+PREFIX_SAVING_MIN: Final = 5_000
+"""The cost that the cache must save a statement that writes. Such a statement cannot run
+speculatively, and searches in all partitions where lookups by key might have involved only one.
+"""
+CHANGE_COST: Final = 2
+"""The cost of laying one change of the transaction over the cache."""
+COST_S: Final = 3e-6
+"""The time that a unit of the optimizer's cost takes on the store, in a typical scan or join."""
+COST_BYTES: Final = 3_000
+"""The bytes that the cache reads from its files in the time of one unit of cost."""
+OFFERED_BYTES_MIN: Final = 4 << 20
+"""Even the shortest statement reads back an evicted structure of this size."""
+PATIENCE_S_MIN: Final = 0.05
+"""A statement waits for the cache as long as it would take without it, and at least until an
+advance has run this long. On a busy server that is normal, and the store would be no faster. An
+advance that takes longer is probably held up by an intent that the store may not need.
+"""
+SHORT_ADVANCE_SHARE: Final = 0.1
+"""That minimum holds only for an advance that is expected to take this part of it. A statement
+does not begin to wait for a longer one that it would give up on.
+"""
+COSTLY_S: Final = 0.02
+COSTLY_PATIENCES: Final = 8
+"""A costly statement waits up to so many times as long for an advance that progresses. On the store
+it would compete with that advance, and large joins take longer there than their cost suggests.
+"""
+PATIENCE_SNAPSHOTS: Final = 3
+PATIENCE_S_MAX: Final = 2.0
+"""Overload and slow links delay an advance, but a join in the store far more. They show in the time
+that the snapshot took, so an advance may take this many times as long, up to a limit.
+"""
+
+
+class StoreCacheAccess(StoreReads):
+    def wants_columns(self, cost: float) -> bool:
+        least = CACHED_COST_MIN if self.snapshot_reader.read_tracker is None else TRACKED_COST_MIN
+        return cost >= least and not self.changes.touched and self._context.columns.is_enabled
+
+    def wants_overlay(self, cost: float) -> bool:
+        return bool(self.changes.touched) and self._gains(cost - TRACKED_COST_MIN)
+
+    def wants_cached_prefix(self, saving: float) -> bool:
+        return saving >= PREFIX_SAVING_MIN and self._gains(saving - PREFIX_SAVING_MIN)
+
+    def _gains(self, saving: float) -> bool:
+        """The relationships of a deleted hub are not listed, so no overlay could hide them."""
+        return (
+            saving >= CHANGE_COST * len(self.changes.touched)
+            and self.may_cache_prefix
+            and not (self.snapshot_reader.will_speculate or self.changes.deleted_hubs)
+            and self._context.columns.is_enabled
+        )
+
+    def cache_statistics(self) -> CacheStatistics | None:
+        generation = self._context.columns.latest
+        return None if generation is None else generation.statistics()
+
+    async def columns(self, cost: float, names: Iterable[str], spend: Spend) -> GraphView | None:
+        reader, cache = self.snapshot_reader, self._context.columns
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        point = await reader.point()
+        patience_s, limit_s = self._patience(cost, point, loop.time() - began)
+        if (generation := await cache.at(point, patience_s, limit_s)) is None:
+            return None
+        gatherer = None if generation.held is None else cache.gatherer(point, names := tuple(names))
+        view = GraphView(generation, point.timestamp, names, spend, reader.read_log(), gatherer)
+        view.offered_bytes = max(cost * COST_BYTES, OFFERED_BYTES_MIN)
+        try:
+            await view.hold_vertices()
+            if self.changes.touched:
+                view = await overlay_of(view, self.changes)
+        except BaseException as error:
+            view.close()
+            if not isinstance(error, CacheFailed):
+                raise
+            generation.file.budget.count_fallback()
+            return None
+        reader.read_through(view)
+        if reader.usage is not None:
+            reader.usage.has_read_cache = True
+        return view
+
+    def _patience(self, cost: float, point: ReadPoint, snapshot_s: float) -> tuple[float, float]:
+        """Return how long to wait for the cache, and how long while its advance progresses."""
+        cache, left_s = self._context.columns, left_ms(self.snapshot_reader.deadline) / 2_000
+        slow_s = min(PATIENCE_SNAPSHOTS * snapshot_s, PATIENCE_S_MAX)
+        worth_s = limit_s = min(cost * COST_S, self.cache_wait_s_max)
+        if worth_s >= COSTLY_S:
+            limit_s = min(COSTLY_PATIENCES * worth_s, self.cache_wait_s_max)
+        expected_s = 0.0 if cache.latest is None else cache.backlog.expected_s(point)
+        if expected_s <= SHORT_ADVANCE_SHARE * PATIENCE_S_MIN:
+            slow_s = max(slow_s, PATIENCE_S_MIN)
+        elif expected_s > max(limit_s, slow_s):
+            return 0.0, 0.0
+        return min(max(worth_s, slow_s - cache.advancing_s), left_s), min(limit_s, left_s)
+
+    @property
+    def partition_count(self) -> int:
+        return self._context.router.partitions.count
+
+    @property
+    def is_sharded(self) -> bool:
+        generation = self._context.columns.latest
+        return generation is not None and generation.held is not None
+
+    def count_cached_lookup(self, labels: Sequence[str], name: str) -> None:
+        for index in self._context.indexes.ready_on(labels):
+            if index.property == name:
+                self._context.reads.count_index_read(index.id)
+
+    def fragment_servers(self) -> FragmentClient:
+        return FragmentClient(self._context, self.snapshot_reader)
+
+    def intern(self, value: Datum) -> Datum:
+        return with_elements(value, self._interned)
+
+    def _interned(self, element: Element) -> Element:
+        if element.deleted or is_new(element):
+            return element
+        if is_virtual(element):
+            return with_own_ends(element, self._interned)
+        if element.record is not None:
+            return self._elements.of(element.record)
+        if not isinstance(element, Relationship):
+            return self.node(element.id)
+        source, target = self.node(element.source.id), self.node(element.target.id)
+        return self.relationship(element.id, element.type, source, target)

@@ -1,0 +1,79 @@
+"""``cypher.store.Schema``: indexes, constraints and the statistics for the planner."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    Collection,
+    Sequence,
+)
+
+from cluster_core.common.types import name_of
+from cluster_core.coordinator.statements.execution.schema import build_progress
+from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
+from cluster_core.cypher.notifications import unreachable_servers
+from cluster_core.cypher.statements import Effects
+from cluster_core.cypher.store import (
+    GraphStatistics,
+    Index,
+    IndexUse,
+)
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.model.records import EDGE, VERTEX
+
+__all__ = ["StoreSchema"]
+
+
+class StoreSchema(StoreCacheAccess):
+    async def graph_stats(self, labels: Collection[str], types: Collection[str]) -> GraphStatistics:
+        sampler = self._context.sampler
+        nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
+        indexes = self._schema.ready([*labels, *types])
+        return GraphStatistics(nodes, edges, indexes, self.cache_statistics() if types else None)
+
+    def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
+        return self._schema.ready(labels)
+
+    def discard_statistics(self, label: str | None) -> None:
+        self._context.sampler.discard(label)
+
+    async def indexes(self) -> list[Index]:
+        declared = await self._schema.declared(self.snapshot_reader.deadline)
+        self._report(build_progress(declared))  # db.awaitIndexes polls this
+        return declared
+
+    async def with_reads(self, indexes: Sequence[Index]) -> list[Index]:
+        usage, silent = await self._context.reads.index_reads.merged(self._context.activity.peers())
+        self.warning = unreachable_servers(list(map(name_of, silent))) if silent else None
+        since_ms, reads = usage.since_ms, usage.reads
+        return [
+            index._replace(usage=IndexUse(since_ms, *reads.get(index.id, ()))) for index in indexes
+        ]
+
+    async def indexes_named(self, name: str) -> list[Index]:
+        return await self._schema.named(name, self.snapshot_reader.deadline)
+
+    def _report(self, details: str) -> None:
+        if self.activity is not None:
+            self.activity.details = details
+
+    async def create_index(self, index: Index) -> Index | None:
+        if self.activity is None:
+            raise InvalidRequest("the creation of an index cannot be replayed")
+        self._begin_side_effect()
+        existing = await self._schema.create(index, self.snapshot_reader.deadline, self.activity)
+        if existing is None:
+            self._counters.add_lasting(
+                Effects(constraints_added=1) if index.is_constraint else Effects(indexes_added=1)
+            )
+        return existing
+
+    async def drop_index(self, index: Index) -> bool:
+        self._begin_side_effect()
+        was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
+        if was_there:
+            self._counters.add_lasting(
+                Effects(constraints_removed=1)
+                if index.is_constraint
+                else Effects(indexes_removed=1)
+            )
+        return was_there

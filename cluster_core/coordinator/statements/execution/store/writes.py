@@ -1,0 +1,89 @@
+"""``cypher.store.Writes``, and the checks at the end of a statement."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    Iterable,
+    Mapping,
+)
+
+from msgspec.structs import asdict
+
+from cluster_core.coordinator.statements.execution.deletion import Deletion
+from cluster_core.coordinator.statements.execution.store.reads import StoreReads
+from cluster_core.coordinator.statements.writes.constraint_check import check_constraints
+from cluster_core.coordinator.statements.writes.counters import Counters
+from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
+from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
+from cluster_core.cypher.statements import Effects
+from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.graph.model.values import Value
+
+__all__ = ["StoreWrites"]
+
+
+class StoreWrites(StoreReads):
+    def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
+        return self.changes.create_node(labels, properties)
+
+    def create_relationship(
+        self, type: str, source: Node, target: Node, properties: Mapping[str, Value]
+    ) -> Relationship:
+        return self.changes.create_relationship(type, source, target, properties)
+
+    def set_properties(
+        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+    ) -> bool:
+        return self.changes.set_properties(element, properties, replace=replace)
+
+    def set_labels(
+        self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
+    ) -> None:
+        self.changes.set_labels(node, add, remove)
+
+    def count_ignored(self, properties: Mapping[str, Value]) -> None:
+        self.changes.operations.properties_set += sum(it is not None for it in properties.values())
+
+    def lock(self, element: Element, *, is_shared: bool) -> None:
+        self.changes.lock(element, is_shared=is_shared)
+
+    async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
+        if self._deletion is None:
+            self._deletion = Deletion(self._context, self._elements, self.changes, self._overlay)
+        await self._deletion.delete(elements, detach=detach)
+
+    def counters(self) -> dict[str, int]:
+        return asdict(self.changes.operations)
+
+    def edge_uniqueness(self) -> EdgeUniqueness:
+        """Return a new check of the relationships in the write buffer."""
+        catalog = self._context.indexes
+        return EdgeUniqueness(self.snapshot_reader, self.changes, catalog, self.digest_of)
+
+    async def finish(self) -> Counters:
+        """End a statement and count its changes. Raises StillConnected or a constraint's error."""
+        if self._deletion is not None and (unlisted := await self._deletion.finish()):
+            self._counters.add_lasting(Effects(relationships_deleted=unlisted))
+        counters, self._counters = self._counters, Counters()
+        if self.changes.touched:
+            if ends := self.cids.unread_ends():
+                await self.load(ends)
+            if self._has_eager_constraints:
+                await self._check_constraints()
+            await self.changes.count_into(counters)
+        return counters
+
+    async def _check_constraints(self) -> None:
+        reader, catalog, changed = (
+            self.snapshot_reader,
+            self._context.indexes,
+            self.changes.changed(),
+        )
+        if self._checks is None:
+            self._checks = (
+                UniquenessCheck(reader, self.changes, self.digest_of),
+                self.edge_uniqueness(),
+            )
+        await check_constraints(changed, catalog, self.digest_of, reader.deadline)
+        await self._checks[0].check(changed, catalog)
+        await self._checks[1].check(changed)
