@@ -33,7 +33,7 @@ from benchmarks.cypher.statements import STATEMENTS, Statement
 from benchmarks.search.text import sentences
 from benchmarks.search.vectors import clustered
 from benchmarks.usage import core_percent, cpu_s, written_bytes
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["Results", "measure", "report"]
 

@@ -18,7 +18,7 @@ from scipy.sparse.csgraph import connected_components
 
 from benchmarks.cypher.shop import Table, generate
 from benchmarks.search.bench import Bench, Measurement, Operation
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["adjacency_matrix", "measure", "run"]
 

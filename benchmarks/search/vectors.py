@@ -18,7 +18,7 @@ from usearch.index import Index
 
 from benchmarks.cypher.database import Refused
 from benchmarks.search.bench import Bench, Measurement
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.search.vector_space import SEARCH_WIDTH
 
 __all__ = ["clustered", "run"]

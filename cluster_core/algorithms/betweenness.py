@@ -15,7 +15,7 @@ import numpy as np
 from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.algorithms.traversal import distinct, expand
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 
 __all__ = ["TooManyPaths", "betweenness", "betweenness_bytes"]
 

@@ -13,7 +13,7 @@ import numpy as np
 from cluster_core.algorithms.graph import EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.algorithms.traversal import expand
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["closeness", "closeness_bytes"]
 

@@ -8,7 +8,7 @@ import numpy as np
 
 from cluster_core.algorithms.graph import Csr, EdgeList, Incoming, incoming
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = [
     "lowest_members",

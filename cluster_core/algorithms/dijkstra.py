@@ -12,7 +12,7 @@ import numpy as np
 
 from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import Steps
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["PathTree", "dijkstra", "dijkstra_bytes", "dijkstra_layout"]
 

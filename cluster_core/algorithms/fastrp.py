@@ -14,7 +14,7 @@ import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList, compressed, random_bits
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.columns.arrays import Array, cuts
+from cluster_core.columns.primitives.arrays import Array, cuts
 
 __all__ = ["Embedding", "fastrp", "fastrp_bytes", "features_bytes"]
 

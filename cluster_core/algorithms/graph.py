@@ -7,8 +7,8 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from cluster_core.algorithms.steps import Steps, array_work
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.tables.adjacency import pair_keys
 
 __all__ = [
     "WEIGHT_MAX",

@@ -12,7 +12,7 @@ import numpy as np
 from cluster_core.algorithms.graph import EdgeList, compressed, shuffled
 from cluster_core.algorithms.louvain import BATCH_WORK, batches_of, by_community, row_maxima
 from cluster_core.algorithms.steps import Steps, array_work
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["Labelling", "label_propagation", "label_propagation_bytes"]
 

@@ -23,7 +23,7 @@ from cluster_core.algorithms.louvain import (
     symmetric,
 )
 from cluster_core.algorithms.steps import Steps, array_work
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["Hierarchy", "leiden", "leiden_bytes"]
 

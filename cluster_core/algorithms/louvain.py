@@ -14,7 +14,7 @@ import numpy as np
 from cluster_core.algorithms.components import lowest_members
 from cluster_core.algorithms.graph import EdgeList, compressed, shuffled
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = [
     "BATCH_WORK",

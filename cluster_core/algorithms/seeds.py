@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 
 from cluster_core.algorithms.graph import firsts
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["SEED_BYTES", "SEED_MAX", "inherited_ids", "initial_groups", "initial_labels"]
 

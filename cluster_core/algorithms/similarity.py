@@ -12,7 +12,7 @@ import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.columns.arrays import EMPTY, Array, cuts, spread
+from cluster_core.columns.primitives.arrays import EMPTY, Array, cuts, spread
 
 __all__ = ["METRICS", "Comparison", "SimilarPairs", "similar_pairs", "similar_pairs_bytes"]
 

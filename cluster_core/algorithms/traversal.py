@@ -10,7 +10,7 @@ import numpy as np
 
 from cluster_core.algorithms.graph import Csr, EdgeList, compressed, firsts
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps
-from cluster_core.columns.arrays import Array, cuts, spread
+from cluster_core.columns.primitives.arrays import Array, cuts, spread
 
 __all__ = ["breadth_first", "breadth_first_bytes", "distinct", "expand"]
 

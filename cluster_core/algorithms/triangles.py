@@ -10,8 +10,8 @@ import numpy as np
 
 from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import Array, cuts, spread
+from cluster_core.columns.primitives.arrays import Array, cuts, spread
+from cluster_core.columns.tables.adjacency import pair_keys
 
 __all__ = ["clustering_coefficients", "triangle_counts", "triangle_counts_bytes", "triangle_pages"]
 

@@ -7,16 +7,9 @@ A *generation* (``generation.py``) is an immutable *base*, the graph at one time
 append-only *tail* of later versions. Each vertex and edge has a dense *number* in it. Numbers hold
 only within their generation, so they never leave a statement. Number 0 is null.
 
-- ``builder.py`` turns the records of a snapshot into a base, and ``compaction.py`` a generation.
-- ``data_file.py`` stores a generation, ``pages.py`` loads and evicts its arrays, and ``budget.py``
-  decides when. ``saved.py`` keeps it across a restart.
-- ``table.py`` holds the versions of vertices or of edges, and decides which are visible.
-- ``adjacency.py`` holds relationships in compressed sparse row (CSR) form.
-- ``properties.py`` decodes property columns on demand, and ``value_index.py`` sorts them.
-- ``key_lists.py`` decodes the names of the properties in the same way.
-- ``statistics.py`` counts edges for the optimizer, and ``read_log.py`` notes reads for a commit.
-- ``shard.py`` says which rows have their properties, and ``foreign.py`` gathers those of the rest.
-- ``view.py`` and ``traversal.py`` read a generation at one timestamp.
-- ``breadth_first.py`` searches it, and keeps the visited set in a table of ``dense_ids.py``.
-- ``scan_order.py`` sorts entities as the store scans them.
+- ``lifecycle/`` builds and compacts generations, saves them, and decides what stays in memory.
+- ``reads/`` reads a generation at one timestamp, also with a transaction's changes laid over it.
+- ``tables/`` holds its versions, its adjacency in CSR form, and properties decoded on demand.
+- ``files/`` stores it, and loads and evicts its arrays.
+- ``shard.py`` says which rows have their properties on this server.
 """

@@ -24,18 +24,23 @@ from weakref import WeakSet, WeakValueDictionary
 
 import numpy as np
 
-from cluster_core.columns.adjacency import Adjacency, PairIndex
-from cluster_core.columns.arrays import Array, Postings, gather
-from cluster_core.columns.data_file import CacheFailed, DataFile, NoRoom
-from cluster_core.columns.manifest import SavedColumn, SavedGeneration
-from cluster_core.columns.pages import Paged, Pages, Pin
-from cluster_core.columns.properties import UNCACHED, VALUE_BYTES, PropertyColumn, forget_oversized
+from cluster_core.columns.files.data_file import CacheFailed, DataFile, NoRoom
+from cluster_core.columns.files.manifest import SavedColumn, SavedGeneration
+from cluster_core.columns.files.pages import Paged, Pages, Pin
+from cluster_core.columns.primitives.arrays import Array, Postings, gather
+from cluster_core.columns.primitives.similarity import Similarity
 from cluster_core.columns.shard import Homes, Shard
-from cluster_core.columns.similarity import Similarity
-from cluster_core.columns.statistics import CacheStatistics, EdgeEnds
-from cluster_core.columns.table import Table
-from cluster_core.columns.value_index import ValueIndex
-from cluster_core.columns.vector_column import VectorColumn
+from cluster_core.columns.tables.adjacency import Adjacency, PairIndex
+from cluster_core.columns.tables.properties import (
+    UNCACHED,
+    VALUE_BYTES,
+    PropertyColumn,
+    forget_oversized,
+)
+from cluster_core.columns.tables.statistics import CacheStatistics, EdgeEnds
+from cluster_core.columns.tables.table import Table
+from cluster_core.columns.tables.value_index import ValueIndex
+from cluster_core.columns.tables.vector_column import VectorColumn
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, Partition, Timestamp
 from cluster_core.graph.model.records import record_labels, split_edge

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import NodeId, Partition
 from cluster_core.graph.model.values import Value

@@ -26,10 +26,10 @@ from collections.abc import (
 )
 from typing import Any, Literal, NamedTuple, Protocol
 
-from cluster_core.columns.arrays import Spend
+from cluster_core.columns.primitives.arrays import Spend
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
-from cluster_core.columns.statistics import CacheStatistics
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.tables.statistics import CacheStatistics
 from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.deployment import Deployment
 from cluster_core.common.named_graphs import GraphCatalog

@@ -25,11 +25,11 @@ from typing import Final, Protocol, TypeVar, cast
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.properties import LIST_TAGS, NULL, TEXT, UNCACHED
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.properties import LIST_TAGS, NULL, TEXT, UNCACHED
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.partitions import Partitions

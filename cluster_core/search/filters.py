@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.values import Value

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, Partition, Timestamp
 

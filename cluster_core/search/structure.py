@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar, Final, NamedTuple, Protocol, TypeVar
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition
 from cluster_core.search.workers import Spend, unmetered

@@ -14,8 +14,8 @@ from typing import ClassVar, Final, NamedTuple, cast
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.columns.similarity import SIMILARITIES
+from cluster_core.columns.primitives.arrays import EMPTY, Array
+from cluster_core.columns.primitives.similarity import SIMILARITIES
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition

@@ -16,7 +16,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 
 __all__ = ["CopyGroups"]
 

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.columns.similarity import COSINE, Similarity
+from cluster_core.columns.primitives.arrays import EMPTY, Array
+from cluster_core.columns.primitives.similarity import COSINE, Similarity
 
 if TYPE_CHECKING:
     from usearch.index import Index

@@ -18,8 +18,8 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.columns.matrix import Matrix
+from cluster_core.columns.primitives.arrays import EMPTY, Array
+from cluster_core.columns.primitives.matrix import Matrix
 from cluster_core.search.vector_copies import CopyGroups
 from cluster_core.search.vector_graph import Graph, GraphOptions
 from cluster_core.search.workers import Spend

@@ -18,7 +18,7 @@ from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.catalog.users import Users
-from cluster_core.columns.folder import Folder
+from cluster_core.columns.files.folder import Folder
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock, rfc3339
@@ -344,7 +344,7 @@ class Database:
     @cached_property
     def statements(self) -> Statements:
         """The Cypher coordinator. It is imported on first use to keep startup fast."""
-        from cluster_core.columns.saved import SavedGenerations
+        from cluster_core.columns.lifecycle.saved import SavedGenerations
         from cluster_core.coordinator.derived.column_cache import ColumnCache, History
         from cluster_core.coordinator.statements.execution.context import StatementContext
         from cluster_core.coordinator.statements.execution.statements import Statements

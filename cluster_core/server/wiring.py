@@ -23,7 +23,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.password_hasher import PasswordHasher
 from cluster_core.catalog.placements import Placements
 from cluster_core.catalog.users import Users, initial_accounts
-from cluster_core.columns.folder import Folder
+from cluster_core.columns.files.folder import Folder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deployment import Setting
 from cluster_core.common.hlc import HybridClock

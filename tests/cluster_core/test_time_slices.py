@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.catalog import key_claims, partition_indexes
 from cluster_core.cluster import KotobaCluster
-from cluster_core.columns import view
+from cluster_core.columns.reads import view
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.writes.write_buffer import differences
 from cluster_core.graph.model import blocks, records

@@ -16,7 +16,7 @@ import pytest
 
 from cluster_core.catalog.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
-from cluster_core.columns.budget import CacheBudget
+from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.shard import ForeignKeys
 from cluster_core.common import levels
 from cluster_core.common.deadlines import within

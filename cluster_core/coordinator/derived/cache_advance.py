@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from itertools import starmap
 from typing import Final
 
-from cluster_core.columns.budget import CacheBudget
 from cluster_core.columns.generation import Generation, Version
-from cluster_core.columns.table import TAIL_ROW_BYTES
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.lifecycle.budget import CacheBudget
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.table import TAIL_ROW_BYTES
 from cluster_core.common.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import NodeId, Partition
 from cluster_core.coordinator.derived.version_arrays import versions_in

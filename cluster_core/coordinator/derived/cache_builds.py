@@ -10,14 +10,14 @@ from contextlib import aclosing, closing, suppress
 from copy import copy
 from functools import partial
 
-from cluster_core.columns import compaction
-from cluster_core.columns.budget import CacheBudget
-from cluster_core.columns.builder import Builder
-from cluster_core.columns.data_file import CacheFailed, NoRoom
+from cluster_core.columns.files.data_file import CacheFailed, NoRoom
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.saved import SavedGenerations
+from cluster_core.columns.lifecycle import compaction
+from cluster_core.columns.lifecycle.budget import CacheBudget
+from cluster_core.columns.lifecycle.builder import Builder
+from cluster_core.columns.lifecycle.saved import SavedGenerations
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Shard
-from cluster_core.columns.view import GraphView
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduler import give_way, scheduler

@@ -25,12 +25,12 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
-from cluster_core.columns.budget import CacheBudget
-from cluster_core.columns.data_file import CacheFailed, DiskFull
+from cluster_core.columns.files.data_file import CacheFailed, DiskFull
 from cluster_core.columns.generation import Generation, WantedGather, WantedIndex
+from cluster_core.columns.lifecycle.budget import CacheBudget
+from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.columns.pool import CachePool
-from cluster_core.columns.saved import SavedGenerations
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.memory import MemoryBudget

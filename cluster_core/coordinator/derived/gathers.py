@@ -17,14 +17,14 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.properties import LIST_TAGS, NULL, TEXT, UNCACHED, brief
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.traversal import edge_numbers
+from cluster_core.columns.reads.view import GraphView, values_in
 from cluster_core.columns.shard import ForeignKeys, Traffic
-from cluster_core.columns.table import Table, as_ids
-from cluster_core.columns.traversal import edge_numbers
-from cluster_core.columns.view import GraphView, values_in
+from cluster_core.columns.tables.properties import LIST_TAGS, NULL, TEXT, UNCACHED, brief
+from cluster_core.columns.tables.table import Table, as_ids
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.time_slice import TimeSlice

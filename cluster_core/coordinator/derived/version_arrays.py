@@ -7,8 +7,8 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
 from cluster_core.columns.generation import Version
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.derived.version_source import VersionPage
 from cluster_core.storage import keys

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.columns.similarity import SIMILARITIES, Similarity
+from cluster_core.columns.primitives.similarity import SIMILARITIES, Similarity
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function, Meter
 from cluster_core.cypher.values import Datum, Kind

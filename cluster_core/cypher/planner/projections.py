@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.functions.aggregates import PHASE_AGGREGATES

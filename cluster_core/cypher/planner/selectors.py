@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from cluster_core.columns.read_log import Lists
+from cluster_core.columns.reads.read_log import Lists
 from cluster_core.cypher.binder.bound_tree import Graph, Link
 from cluster_core.cypher.binder.expressions import is_random, slots_of, substituted
 from cluster_core.cypher.parser.expressions import (

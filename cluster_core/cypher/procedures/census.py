@@ -23,11 +23,11 @@ from typing import Final, NamedTuple, TypeVar, cast
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.key_lists import key_lists
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array
+from cluster_core.columns.reads.key_lists import key_lists
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.table import Table
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.store import Of, Search

@@ -7,9 +7,9 @@ from dataclasses import KW_ONLY, dataclass
 from json import dumps
 from typing import Any, Protocol, TypeAlias
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
-from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.functions import FunctionContext, Signature
 from cluster_core.cypher.functions.signatures import Meter

@@ -16,8 +16,8 @@ from typing import Final, cast
 
 import numpy as np
 
-from cluster_core.columns.traversal import Traversal
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.traversal import Traversal
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.arguments import integer_option, option, strings

@@ -14,7 +14,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.runtime.context import Row, Rows
 from cluster_core.cypher.runtime.vectors import Objects, Scalar, Vector, concatenated
 from cluster_core.cypher.values import Datum

@@ -13,9 +13,9 @@ from functools import cached_property
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
-from cluster_core.columns.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import Reservation
 from cluster_core.common.scheduler import Scheduler, give_way, scheduler

@@ -15,9 +15,9 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.arrays import EMPTY, VECTOR_ROWS, Array
+from cluster_core.columns.primitives.dense_ids import DenseIds
+from cluster_core.columns.tables.adjacency import pair_keys
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, ExecutionContext, Keep
 from cluster_core.cypher.runtime.vectors import (

@@ -13,7 +13,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.search.text.inverted_index import Candidates, Reader, Translation
 from cluster_core.search.text.loads import Load, load_of, total
 from cluster_core.search.text.query import Boolean, Boost, Everything, Fuzzy, Node, Phrase, Term

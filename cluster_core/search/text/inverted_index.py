@@ -20,7 +20,7 @@ import numpy as np
 import tantivy
 from tantivy import Occur, Query
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.search.text.entries import FILLER, GAP, PROBE, Entry
 from cluster_core.search.text.loads import has_small_automaton
 from cluster_core.search.text.query import (

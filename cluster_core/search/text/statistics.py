@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.errors import InvalidRequest
 from cluster_core.search.structure import Counts
 from cluster_core.search.text.entries import GAP, Entry, length_of, pass_us, unpack

@@ -19,7 +19,7 @@ from typing import ClassVar, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value

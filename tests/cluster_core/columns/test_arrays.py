@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster_core.columns.arrays import enumerated
+from cluster_core.columns.primitives.arrays import enumerated
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node

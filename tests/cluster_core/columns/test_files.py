@@ -17,15 +17,16 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.columns import external_sort, folder, pages, properties
-from cluster_core.columns.budget import CacheBudget
-from cluster_core.columns.builder import Builder
-from cluster_core.columns.external_sort import Rows
-from cluster_core.columns.folder import DiskFolder
+from cluster_core.columns.files import folder, pages
+from cluster_core.columns.files.folder import DiskFolder
+from cluster_core.columns.lifecycle.budget import CacheBudget
+from cluster_core.columns.lifecycle.builder import Builder
+from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.columns.pool import CachePool
-from cluster_core.columns.saved import SavedGenerations
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables import external_sort, properties
+from cluster_core.columns.tables.external_sort import Rows
+from cluster_core.columns.tables.table import Table
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import ColumnCacheMetrics
@@ -84,7 +85,7 @@ def _eager():
         patch.setattr(pages, "CHUNK_BITS", 6)
         patch.setattr(external_sort, "BLOCK_BYTES", 4_000)
         patch.setattr(external_sort, "RUN_BYTES", 20_000)
-        patch.setattr("cluster_core.columns.table._RUN_BYTES", 4_000)
+        patch.setattr("cluster_core.columns.tables.table._RUN_BYTES", 4_000)
         yield
 
 

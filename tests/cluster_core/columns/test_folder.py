@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.columns import folder as folder_module
-from cluster_core.columns.folder import DiskFolder
+from cluster_core.columns.files import folder as folder_module
+from cluster_core.columns.files.folder import DiskFolder
 from cluster_core.search.saved import SavedCopies
 
 

@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 
-from cluster_core.columns import pages, properties
-from cluster_core.columns.properties import LIST_ITEMS_MAX
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files import pages
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables import properties
+from cluster_core.columns.tables.properties import LIST_ITEMS_MAX
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
 from tests.cluster_core.columns.test_files import started

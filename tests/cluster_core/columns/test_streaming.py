@@ -8,11 +8,12 @@ from contextlib import asynccontextmanager
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns import external_sort, pages
-from cluster_core.columns.budget import CacheBudget
-from cluster_core.columns.data_file import NoRoom
-from cluster_core.columns.folder import MemoryFile
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files import pages
+from cluster_core.columns.files.data_file import NoRoom
+from cluster_core.columns.files.folder import MemoryFile
+from cluster_core.columns.lifecycle.budget import CacheBudget
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables import external_sort
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime import result
@@ -53,7 +54,7 @@ async def node():
         patch.setattr(cache_access, "OFFERED_BYTES_MIN", 1 << 30)
         patch.setattr(pages, "CHUNK_BITS", 6)
         patch.setattr(external_sort, "BLOCK_BYTES", 4_000)
-        patch.setattr("cluster_core.columns.table._RUN_BYTES", 4_000)
+        patch.setattr("cluster_core.columns.tables.table._RUN_BYTES", 4_000)
         patch.setattr(result, "PART_BYTES", 500)
         limit = GraphView.limit_batches
         patch.setattr(GraphView, "limit_batches", lambda view, rows: limit(view, min(rows, 50)))

@@ -10,8 +10,10 @@ from random import Random
 
 import pytest
 
-from cluster_core.columns import adjacency, builder, properties, view
 from cluster_core.columns.generation import Generation
+from cluster_core.columns.lifecycle import builder
+from cluster_core.columns.reads import view
+from cluster_core.columns.tables import adjacency, properties
 from cluster_core.common.config import ClusterConfig, StorageConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.comparison import sort_key

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from cluster_core.columns import builder
+from cluster_core.columns.lifecycle import builder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher import engine
 from cluster_core.cypher.runtime.cached import fragments

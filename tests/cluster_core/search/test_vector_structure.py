@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
-from cluster_core.columns.similarity import EUCLIDEAN
+from cluster_core.columns.primitives.similarity import EUCLIDEAN
 from cluster_core.errors import InvalidRequest
 from cluster_core.search import vector_graph
 from cluster_core.search.vector import VectorStructure, vector_config

@@ -8,7 +8,9 @@ from typing import Final
 
 import pytest
 
-from cluster_core.columns import builder, external_sort, pages, table
+from cluster_core.columns.files import pages
+from cluster_core.columns.lifecycle import builder
+from cluster_core.columns.tables import external_sort, table
 from cluster_core.coordinator.derived import (
     cache_advance,
     version_source,

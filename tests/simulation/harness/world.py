@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.columns.folder import MemoryFolder
+from cluster_core.columns.files.folder import MemoryFolder
 from cluster_core.common.config import (
     ClusterConfig,
     MembershipConfig,

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.columns.read_log import EntityClass, ReadLog, ReadRecorder
+from cluster_core.columns.reads.read_log import EntityClass, ReadLog, ReadRecorder
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.reads import cached_reads
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker

@@ -9,16 +9,17 @@ from typing import Any
 import pytest
 
 from cluster_core.catalog.divergences import Divergences
-from cluster_core.columns import compaction, generation
-from cluster_core.columns.builder import Builder
-from cluster_core.columns.data_file import DataFile
+from cluster_core.columns import generation
+from cluster_core.columns.files.data_file import DataFile
+from cluster_core.columns.files.pages import Pages
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.pages import Pages
-from cluster_core.columns.properties import PropertyColumn
-from cluster_core.columns.read_log import ReadRecorder
-from cluster_core.columns.saved import SavedGenerations
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.lifecycle import compaction
+from cluster_core.columns.lifecycle.builder import Builder
+from cluster_core.columns.lifecycle.saved import SavedGenerations
+from cluster_core.columns.reads.read_log import ReadRecorder
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.properties import PropertyColumn
+from cluster_core.columns.tables.table import Table
 from cluster_core.coordinator.derived import cache_builds
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.derived.version_source import (

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from cluster_core.columns.overlay import OverlayView
-from cluster_core.columns.overlay_tables import OverlayGeneration, OverlayTable
-from cluster_core.columns.read_log import ReadRecorder
-from cluster_core.columns.value_index import ValueIndex
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.overlay import OverlayView
+from cluster_core.columns.reads.overlay_tables import OverlayGeneration, OverlayTable
+from cluster_core.columns.reads.read_log import ReadRecorder
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.value_index import ValueIndex
 from tests.simulation.mutants.hunt import Mutant
 from tests.simulation.schedules.column_cache import play_cached
 from tests.simulation.schedules.overlay import go_off_call_together

@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.coordinator.derived import gathers
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.derived.gathers import GatherClient, GatherServer

@@ -13,8 +13,9 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.columns import budget, generation
-from cluster_core.columns.view import GraphView
+from cluster_core.columns import generation
+from cluster_core.columns.lifecycle import budget
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.ports import DATA
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.derived import (

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.columns import read_log
+from cluster_core.columns.reads import read_log
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.statements.execution.retry import RetryLoop
 from cluster_core.coordinator.statements.execution.store import cache_access

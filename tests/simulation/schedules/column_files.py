@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.columns.data_file import DataFile
-from cluster_core.columns.saved import SavedGenerations
+from cluster_core.columns.files.data_file import DataFile
+from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.coordinator.derived import cache_builds, column_cache

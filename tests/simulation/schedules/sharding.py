@@ -12,7 +12,8 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.columns import builder, generation
+from cluster_core.columns import generation
+from cluster_core.columns.lifecycle import builder
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.derived import column_cache
 from cluster_core.coordinator.derived.gathers import GatherServer

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any, Final
 
-from cluster_core.columns.arrays import EMPTY
+from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.search.local_index import Content

@@ -24,7 +24,7 @@ from typing import Any, Final, cast
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY
+from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.memory import Reservation

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.release import VERSION
 from cluster_core.common.types import NodeId

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, compute
+from cluster_core.columns.primitives.arrays import EMPTY, compute
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES

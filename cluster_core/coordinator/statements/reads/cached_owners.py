@@ -19,8 +19,8 @@ from typing import Final
 import numpy as np
 
 from cluster_core.columns.generation import Generation, WantedIndex
-from cluster_core.columns.table import as_ids
-from cluster_core.columns.value_index import ValueIndex
+from cluster_core.columns.tables.table import as_ids
+from cluster_core.columns.tables.value_index import ValueIndex
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import Reads

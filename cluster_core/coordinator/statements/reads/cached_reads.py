@@ -17,10 +17,10 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.read_log import EntityClass, Lists, ReadLog
-from cluster_core.columns.table import as_ids
-from cluster_core.columns.traversal import SIDES
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.read_log import EntityClass, Lists, ReadLog
+from cluster_core.columns.reads.traversal import SIDES
+from cluster_core.columns.tables.table import as_ids
 from cluster_core.common.partitions import Partitions
 from cluster_core.coordinator.statements.reads.read_tracker import PREDICATES_MAX, ReadTracker
 from cluster_core.graph.model.records import EDGE, VERTEX

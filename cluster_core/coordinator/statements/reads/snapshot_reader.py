@@ -14,8 +14,8 @@ from operator import not_
 from typing import Final, TypeVar, cast
 
 from cluster_core.catalog.indexes import IndexTable
-from cluster_core.columns.read_log import ReadLog
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.read_log import ReadLog
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.statement_usage import ScanTally, Usage

@@ -17,10 +17,10 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array, Postings, compute
-from cluster_core.columns.properties import FLOAT, INTEGER, NULL
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array, Postings, compute
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.properties import FLOAT, INTEGER, NULL
+from cluster_core.columns.tables.table import Table
 from cluster_core.common.types import Timestamp
 from cluster_core.cypher.procedures.algo.options import Selection
 from cluster_core.cypher.procedures.algo.subgraph import (

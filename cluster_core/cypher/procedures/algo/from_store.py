@@ -9,7 +9,7 @@ from typing import cast
 import numpy as np
 
 from cluster_core.algorithms.graph import firsts
-from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.procedures.algo.options import Selection
 from cluster_core.cypher.procedures.algo.subgraph import (

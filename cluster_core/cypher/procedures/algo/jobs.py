@@ -9,7 +9,7 @@ import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList
 from cluster_core.algorithms.steps import Steps, array_work, run_steps
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.procedures.algo.options import Options
 from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.signatures import Invocation

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.cypher.procedures.algo.from_cache import cached_subgraph
 from cluster_core.cypher.procedures.algo.from_store import stored_subgraph
 from cluster_core.cypher.procedures.algo.options import Selection

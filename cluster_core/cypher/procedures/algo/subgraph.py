@@ -14,8 +14,8 @@ import numpy as np
 
 from cluster_core.algorithms.graph import WEIGHT_MAX, EdgeList
 from cluster_core.algorithms.steps import Steps
-from cluster_core.columns.arrays import EMPTY, Array, compute
-from cluster_core.columns.table import as_ids
+from cluster_core.columns.primitives.arrays import EMPTY, Array, compute
+from cluster_core.columns.tables.table import as_ids
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
 from cluster_core.cypher.procedures.algo.options import Selection

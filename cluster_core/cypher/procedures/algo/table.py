@@ -39,7 +39,7 @@ from cluster_core.algorithms.triangles import (
     triangle_counts_bytes,
     triangle_pages,
 )
-from cluster_core.columns.arrays import Array, gather
+from cluster_core.columns.primitives.arrays import Array, gather
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.algo.jobs import (
     EDGE_BYTES,

@@ -13,11 +13,11 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, compute
-from cluster_core.columns.breadth_first import BreadthFirstSearch, Reached
-from cluster_core.columns.dense_ids import DenseIds
-from cluster_core.columns.traversal import Traversal
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array, compute
+from cluster_core.columns.primitives.dense_ids import DenseIds
+from cluster_core.columns.reads.breadth_first import BreadthFirstSearch, Reached
+from cluster_core.columns.reads.traversal import Traversal
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, Adjacent, adjacent

@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.ids import as_integer_id, integer_id_of_words
 from cluster_core.cypher.procedures.algo.options import Options

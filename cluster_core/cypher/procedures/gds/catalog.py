@@ -20,7 +20,7 @@ from typing import Final, NamedTuple, cast
 import msgspec
 import numpy as np
 
-from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.common.named_graphs import GraphEntry, Part
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error
 from cluster_core.cypher.procedures.gds.graph import (

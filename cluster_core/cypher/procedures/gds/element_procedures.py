@@ -8,7 +8,7 @@ from functools import partial
 from itertools import repeat
 from typing import Final, TypeVar, cast
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures.algo.jobs import page_rows
 from cluster_core.cypher.procedures.algo.options import Options

@@ -14,7 +14,7 @@ import numpy as np
 
 from cluster_core.algorithms.graph import WEIGHT_MAX, EdgeList
 from cluster_core.algorithms.seeds import SEED_MAX
-from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error
 from cluster_core.cypher.ids import integer_id

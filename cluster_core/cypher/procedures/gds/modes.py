@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList
-from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.algo.jobs import (
     Algorithm,

@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.parser.expressions import (
     Binary,

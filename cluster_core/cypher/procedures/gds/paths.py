@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 
 from cluster_core.algorithms.dijkstra import PathTree
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.functions.apoc.virtual import virtual_relationship
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.gds import stored

@@ -10,8 +10,8 @@ from typing import Final
 import numpy as np
 
 from cluster_core.algorithms.graph import firsts
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute
+from cluster_core.columns.tables.adjacency import pair_keys
 from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.ids import integer_id_of_words

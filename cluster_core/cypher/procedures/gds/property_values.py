@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.procedures.gds.graph import filled, missing_items
 from cluster_core.cypher.procedures.signatures import Invocation

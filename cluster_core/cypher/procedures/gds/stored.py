@@ -7,8 +7,8 @@ from functools import partial
 from itertools import chain, islice
 from typing import Final, TypeVar, cast
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.table import as_ids
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.tables.table import as_ids
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.cypher.ids import as_integer_id
 from cluster_core.cypher.procedures.algo.jobs import page_rows

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, spread
-from cluster_core.columns.traversal import SIDES, Hops, Traversal
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import EMPTY, Array, spread
+from cluster_core.columns.reads.traversal import SIDES, Hops, Traversal
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator

@@ -16,8 +16,8 @@ from typing import Final
 import numpy as np
 from msgspec.structs import replace
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.cypher.fragments import (
     Answered,
     Failure,

@@ -14,7 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, cast
 
-from cluster_core.columns.data_file import NoRoom
+from cluster_core.columns.files.data_file import NoRoom
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import BATCH, WITH_ELEMENTS, Rows

@@ -12,7 +12,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
 
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import Rows
 from cluster_core.cypher.runtime.pipeline import (

@@ -18,12 +18,12 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, cuts
-from cluster_core.columns.properties import STRING_CHARACTERS_MAX
-from cluster_core.columns.scan_order import in_scan_order, merged
-from cluster_core.columns.table import Table
-from cluster_core.columns.value_index import ValueIndex
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import EMPTY, Array, cuts
+from cluster_core.columns.reads.scan_order import in_scan_order, merged
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.properties import STRING_CHARACTERS_MAX
+from cluster_core.columns.tables.table import Table
+from cluster_core.columns.tables.value_index import ValueIndex
 from cluster_core.common.types import Partition
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch

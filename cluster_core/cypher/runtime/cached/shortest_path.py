@@ -15,9 +15,9 @@ from typing import Final, Literal
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, compute
-from cluster_core.columns.breadth_first import BreadthFirstSearch, Reached, meet
-from cluster_core.columns.traversal import Traversal
+from cluster_core.columns.primitives.arrays import Array, compute
+from cluster_core.columns.reads.breadth_first import BreadthFirstSearch, Reached, meet
+from cluster_core.columns.reads.traversal import Traversal
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.cached.var_length import VarLengthStage

@@ -10,11 +10,11 @@ from typing import Final, Literal, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.columns.breadth_first import UNLIMITED, BreadthFirstSearch
-from cluster_core.columns.dense_ids import DenseIds
-from cluster_core.columns.traversal import CHAIN_MIN, FEW_VERTICES, Hops, Traversal
+from cluster_core.columns.primitives.arrays import EMPTY, Array
+from cluster_core.columns.primitives.dense_ids import DenseIds
+from cluster_core.columns.reads.breadth_first import UNLIMITED, BreadthFirstSearch
+from cluster_core.columns.reads.traversal import CHAIN_MIN, FEW_VERTICES, Hops, Traversal
+from cluster_core.columns.tables.adjacency import pair_keys
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch
 from cluster_core.cypher.runtime.cached.expand import HopStage, is_untraversed
 from cluster_core.cypher.runtime.expressions.vectorized import satisfying

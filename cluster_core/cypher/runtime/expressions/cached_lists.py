@@ -7,8 +7,9 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, take_bytes
-from cluster_core.columns.properties import (
+from cluster_core.columns.primitives.arrays import Array, take_bytes
+from cluster_core.columns.reads.view import Gathered
+from cluster_core.columns.tables.properties import (
     BOOLEAN,
     FLOAT,
     LIST,
@@ -20,7 +21,6 @@ from cluster_core.columns.properties import (
     PropertyColumn,
     list_sizes,
 )
-from cluster_core.columns.view import Gathered
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.cached_texts import distinct_of
 from cluster_core.cypher.runtime.expressions.kernels.limits import reserve

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, take_bytes
-from cluster_core.columns.properties import NULL, STRING, TEXT, text_lengths
-from cluster_core.columns.view import Gathered
+from cluster_core.columns.primitives.arrays import Array, take_bytes
+from cluster_core.columns.reads.view import Gathered
+from cluster_core.columns.tables.properties import NULL, STRING, TEXT, text_lengths
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.vectors import TextBuffer, Texts, arrow
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.traversal import edge_numbers
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.traversal import edge_numbers
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.cypher.runtime.vectors import Entities, Nodes, Objects, Relationships, Vector
 from cluster_core.cypher.values import Node, Relationship
 

@@ -6,7 +6,7 @@ from typing import Self
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.cypher.runtime.context import BATCH, PAUSE_AFTER, ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.limits import (
     ITEMS_PER_WORK,

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.similarity import Similarity
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.similarity import Similarity
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.evaluators import BatchEvaluator, Evaluator

@@ -10,11 +10,12 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns import properties, ticks
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.dense_ids import DenseIds
-from cluster_core.columns.view import Gathered
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.primitives import ticks
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.dense_ids import DenseIds
+from cluster_core.columns.reads.view import Gathered
+from cluster_core.columns.tables import properties
 from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, BatchTooLong, ExecutionContext

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, compute
+from cluster_core.columns.primitives.arrays import EMPTY, Array, compute
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Aggregate

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.functions import Aggregate
 from cluster_core.cypher.procedures.signatures import ProceduralAggregate
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch

@@ -14,7 +14,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.runtime.batches import Batch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Rows
 from cluster_core.cypher.runtime.input_order import in_input_order

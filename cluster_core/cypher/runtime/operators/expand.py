@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, spread
+from cluster_core.columns.primitives.arrays import EMPTY, spread
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.binder.bound_tree import NamedPath
 from cluster_core.cypher.errors import type_error

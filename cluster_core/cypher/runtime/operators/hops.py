@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.parser.expressions import PathMode

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, spread
-from cluster_core.columns.scan_order import positions
+from cluster_core.columns.primitives.arrays import Array, spread
+from cluster_core.columns.reads.scan_order import positions
 from cluster_core.common.types import ID_BYTES
 from cluster_core.cypher.runtime.batches import Batch
 from cluster_core.cypher.runtime.vectors import (

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, Postings, compute, cuts, spread
+from cluster_core.columns.primitives.arrays import EMPTY, Array, Postings, compute, cuts, spread
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, RowBatch

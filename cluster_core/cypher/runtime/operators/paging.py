@@ -25,7 +25,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, Rows, size_of
 from cluster_core.cypher.runtime.operators.identities import Tie

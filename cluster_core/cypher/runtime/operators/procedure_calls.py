@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
-from cluster_core.columns.overlay import OverlayView
+from cluster_core.columns.reads.overlay import OverlayView
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.coercion import coerced

@@ -8,8 +8,8 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, compute
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.arrays import Array, compute
+from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.text_slices import Declined, TextCall, is_text
 from cluster_core.cypher.runtime.vectors import (

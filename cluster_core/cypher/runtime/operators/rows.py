@@ -8,7 +8,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch

@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, RowBatch

@@ -22,8 +22,8 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import VECTOR_ROWS, Array, compute
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array, compute
+from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch, joined
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, emptying

@@ -9,9 +9,9 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.breadth_first import BreadthFirstSearch
-from cluster_core.columns.traversal import Traversal
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.breadth_first import BreadthFirstSearch
+from cluster_core.columns.reads.traversal import Traversal
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.runtime.context import ExecutionContext, Keep
 from cluster_core.cypher.runtime.vectors import Nodes, Vector

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.runtime.batches import Batch, RowBatch
 from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows

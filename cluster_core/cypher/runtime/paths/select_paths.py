@@ -10,8 +10,8 @@ from functools import partial
 from itertools import pairwise
 from typing import Final
 
-from cluster_core.columns.read_log import Lists
-from cluster_core.columns.traversal import Traversal
+from cluster_core.columns.reads.read_log import Lists
+from cluster_core.columns.reads.traversal import Traversal
 from cluster_core.common.large_heaps import finish_later
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error, type_error

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = [
     "ROWS_MIN",

@@ -5,9 +5,9 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import Final
 
-from cluster_core.columns.arrays import Array, gather
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array, gather
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.table import Table
 from cluster_core.cypher.runtime.vectors.flat import Coded
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Datum, Node, Relationship

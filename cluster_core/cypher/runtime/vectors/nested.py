@@ -10,8 +10,8 @@ from weakref import ref
 
 import numpy as np
 
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import EMPTY, Array, gather, spread
+from cluster_core.columns.primitives.arrays import EMPTY, Array, gather, spread
+from cluster_core.columns.tables.adjacency import pair_keys
 from cluster_core.cypher.runtime.vectors.entities import Nodes, Relationships
 from cluster_core.cypher.runtime.vectors.flat import (
     VALUE_BYTES,

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.ticks import DAYS_MAX
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.ticks import DAYS_MAX
 from cluster_core.cypher.runtime.vectors.flat import (
     Objects,
     Repeated,

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.runtime.vectors import arrow
 from cluster_core.cypher.runtime.vectors.flat import Scalar, Vector, joined_nulls
 from cluster_core.cypher.sizes import ITEM_BYTES

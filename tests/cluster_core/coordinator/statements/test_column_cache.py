@@ -6,10 +6,12 @@ import asyncio
 
 import pytest
 
-from cluster_core.columns import builder, generation, pages
+from cluster_core.columns import generation
+from cluster_core.columns.files import pages
 from cluster_core.columns.generation import INDEX_MISSES
-from cluster_core.columns.properties import UNDECODED
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.lifecycle import builder
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.properties import UNDECODED
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.derived import cache_builds
 from cluster_core.coordinator.derived.column_cache import ColumnCache

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.columns import traversal
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.reads import traversal
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
 from cluster_core.coordinator.derived import gathers, sharding
 from cluster_core.coordinator.statements import results
@@ -438,7 +438,7 @@ def test_a_streamed_piece_that_has_lost_its_value_index_is_filtered(monkeypatch)
 
 @pytest.mark.full
 def test_a_lagging_holder_delays_the_gathers_of_a_statement_briefly_and_once(monkeypatch) -> None:
-    monkeypatch.setattr("cluster_core.columns.foreign.GATHERED_ROWS_MAX", 10)
+    monkeypatch.setattr("cluster_core.columns.reads.foreign.GATHERED_ROWS_MAX", 10)
     total = "OPTIONAL MATCH ()-[r:KNOWS]->() RETURN sum(r.{})"
 
     async def scenario(world):

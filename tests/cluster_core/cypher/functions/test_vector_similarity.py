@@ -8,9 +8,9 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns import vector_column
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.vector_column import VectorColumn
+from cluster_core.columns.tables import vector_column
+from cluster_core.columns.tables.vector_column import VectorColumn
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
 from tests.cluster_core.cypher.town import STORAGES, resample, rows_of, value_of

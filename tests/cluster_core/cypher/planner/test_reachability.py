@@ -9,7 +9,7 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.cached.var_length import CachedReach

@@ -8,8 +8,8 @@ import weakref
 import pytest
 
 from cluster_core.algorithms import graph
-from cluster_core.columns.data_file import NoRoom
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import NoRoom
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.coordinator.statements.execution.store import cache_access

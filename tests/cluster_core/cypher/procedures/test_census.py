@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.columns.data_file import NoRoom
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import NoRoom
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.cypher.procedures import census

@@ -9,9 +9,9 @@ import networkx as nx
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns import dense_ids
-from cluster_core.columns.traversal import Traversal
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives import dense_ids
+from cluster_core.columns.reads.traversal import Traversal
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.cached import shortest_path

@@ -8,9 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.read_log import EntityClass
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.reads.read_log import EntityClass
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution import retry
 from cluster_core.coordinator.statements.execution.store import cache_access

@@ -8,7 +8,7 @@ from itertools import permutations, product
 import numpy as np
 import pytest
 
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.runtime.expressions import closures

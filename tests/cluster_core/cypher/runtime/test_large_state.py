@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.comparison import sort_key

@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns.arrays import VECTOR_ROWS
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS
+from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.cached import var_length

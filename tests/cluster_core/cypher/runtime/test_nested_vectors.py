@@ -14,7 +14,7 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.comparison import sort_key
@@ -260,7 +260,7 @@ async def test_vectors_agree_with_rows(node, seed, ran, monkeypatch):
             mode = random.choice(["cache", "cache", "cache", "short batches", "store"])
             patch.setattr(cache_access, "CACHED_COST_MIN", math.inf if mode == "store" else 0)
             if mode == "short batches":
-                patch.setattr("cluster_core.columns.view.LIGHT_GROWTH", 1)
+                patch.setattr("cluster_core.columns.reads.view.LIGHT_GROWTH", 1)
                 patch.setattr(GraphView, "limit_batches", lambda view, _: limit_batches(view, 9))
             if random.random() < 0.5:
                 for module in (evaluators, vectorized):

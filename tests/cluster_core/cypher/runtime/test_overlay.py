@@ -13,9 +13,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster_core.columns import builder, overlay
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.lifecycle import builder
+from cluster_core.columns.reads import overlay
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime import context, result

@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 import pytest
 import pytest_asyncio
 
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay

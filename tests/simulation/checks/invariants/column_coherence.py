@@ -13,12 +13,12 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.table import Table
-from cluster_core.columns.traversal import Traversal
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import EMPTY, Array
+from cluster_core.columns.reads.traversal import Traversal
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.table import Table
 from cluster_core.common.types import ID_BYTES, GroupId, NodeId, Timestamp, group_of
 from cluster_core.graph.model.records import (
     VERTEX,

@@ -9,10 +9,10 @@ from collections.abc import (
 )
 from typing import Final
 
-from cluster_core.columns.arrays import Spend
-from cluster_core.columns.data_file import CacheFailed
-from cluster_core.columns.statistics import CacheStatistics
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.files.data_file import CacheFailed
+from cluster_core.columns.primitives.arrays import Spend
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.statistics import CacheStatistics
 from cluster_core.common.deadlines import left_ms
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.graph.model.temporal.days import CYCLE_DAYS
 
 __all__ = ["COMPONENTS", "FIRST_DAYS", "add_months", "civil", "days_of", "month_length"]

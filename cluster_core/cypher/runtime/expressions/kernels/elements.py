@@ -10,9 +10,9 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, gather
-from cluster_core.columns.dense_ids import DenseIds
-from cluster_core.columns.key_lists import key_lists
+from cluster_core.columns.primitives.arrays import Array, gather
+from cluster_core.columns.primitives.dense_ids import DenseIds
+from cluster_core.columns.reads.key_lists import key_lists
 from cluster_core.cypher.ids import integer_id_of_words
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.limits import reserve

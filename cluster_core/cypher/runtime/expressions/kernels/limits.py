@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import Final
 
-from cluster_core.columns.arrays import VECTOR_ROWS
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.cypher.runtime.context import BATCH, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.vectors import (
     Entities,

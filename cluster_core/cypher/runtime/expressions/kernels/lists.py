@@ -9,9 +9,9 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import VECTOR_ROWS, Array, spread
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array, spread
+from cluster_core.columns.primitives.dense_ids import DenseIds
+from cluster_core.columns.tables.adjacency import pair_keys
 from cluster_core.cypher.runtime.context import BATCH, ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels import predicates
 from cluster_core.cypher.runtime.expressions.kernels.limits import (

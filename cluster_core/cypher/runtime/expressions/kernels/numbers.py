@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.runtime.expressions.kernels.operands import (
     EXACT_MAX,
     Table,

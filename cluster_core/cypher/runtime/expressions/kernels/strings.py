@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.cypher import functions
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.context import ExecutionContext

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.runtime.expressions.kernels import calendar
 from cluster_core.cypher.runtime.expressions.kernels.operands import Table, either
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Temporals, Vector, temporals_of

@@ -14,8 +14,8 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, cuts
-from cluster_core.columns.dense_ids import DenseIds
+from cluster_core.columns.primitives.arrays import Array, cuts
+from cluster_core.columns.primitives.dense_ids import DenseIds
 from cluster_core.cypher.runtime.context import BATCH, BatchTooLong, ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.operands import either
 from cluster_core.cypher.runtime.vectors import (

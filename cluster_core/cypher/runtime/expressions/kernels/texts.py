@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.strings import FEW_MAX, WHITE_SPACE

@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import Final
 from weakref import WeakSet
 
-from cluster_core.columns.data_file import NoRoom
+from cluster_core.columns.files.data_file import NoRoom
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.pool import CachePool
 from cluster_core.common.memory import MemoryBudget

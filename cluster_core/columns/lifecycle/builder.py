@@ -19,9 +19,11 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns import external_sort
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import (
+from cluster_core.columns.files.data_file import Appender, DataFile
+from cluster_core.columns.files.manifest import SavedBase, SavedGeneration, SavedTable
+from cluster_core.columns.files.pages import PagesWriter
+from cluster_core.columns.generation import DIRECTORY, Generation
+from cluster_core.columns.primitives.arrays import (
     EMPTY,
     VECTOR_ROWS,
     Array,
@@ -31,13 +33,11 @@ from cluster_core.columns.arrays import (
     hashed,
     take_bytes,
 )
-from cluster_core.columns.data_file import Appender, DataFile
-from cluster_core.columns.external_sort import Rows, Sorter, Spool
-from cluster_core.columns.generation import DIRECTORY, Generation
-from cluster_core.columns.manifest import SavedBase, SavedGeneration, SavedTable
-from cluster_core.columns.pages import PagesWriter
 from cluster_core.columns.shard import Shard
-from cluster_core.columns.table import EDGE_TOPOLOGY, HEADS, VERTEX_TOPOLOGY, Kinds
+from cluster_core.columns.tables import external_sort
+from cluster_core.columns.tables.adjacency import pair_keys
+from cluster_core.columns.tables.external_sort import Rows, Sorter, Spool
+from cluster_core.columns.tables.table import EDGE_TOPOLOGY, HEADS, VERTEX_TOPOLOGY, Kinds
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES, Timestamp
 from cluster_core.graph.model.records import (

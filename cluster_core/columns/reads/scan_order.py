@@ -11,9 +11,16 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, Postings, Spend, compute
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.table import Table
+from cluster_core.columns.primitives.arrays import (
+    EMPTY,
+    VECTOR_ROWS,
+    Array,
+    Postings,
+    Spend,
+    compute,
+)
+from cluster_core.columns.tables.table import Table
 
 __all__ = ["SORTED_ROW_BYTES", "by_partition", "in_scan_order", "merged", "positions"]
 

@@ -20,10 +20,10 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.columns.data_file import Budget, CacheFailed, DataFile, NoRoom
-from cluster_core.columns.folder import Folder
+from cluster_core.columns.files.data_file import Budget, CacheFailed, DataFile, NoRoom
+from cluster_core.columns.files.folder import Folder
+from cluster_core.columns.files.manifest import FORMAT, Manifest
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.manifest import FORMAT, Manifest
 from cluster_core.common.types import Partition, Timestamp
 
 __all__ = ["SavedGenerations"]

@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.table import Kind, Table
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.tables.table import Kind, Table
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.scan.plan import Direction, Where

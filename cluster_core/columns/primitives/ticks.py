@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.graph.model.temporal import Date, DateTime, LocalDateTime
 from cluster_core.graph.model.temporal.types import DAY_NS
 from cluster_core.graph.model.values import INT_MAX, Value

@@ -11,8 +11,8 @@ from weakref import WeakMethod
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.table import Kind, Table
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.tables.table import Kind, Table
 
 __all__ = ["CacheStatistics", "EdgeEnds"]
 

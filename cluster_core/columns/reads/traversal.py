@@ -14,11 +14,19 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from cluster_core.columns.adjacency import Adjacency, PairIndex, pair_keys
-from cluster_core.columns.arrays import EMPTY, Array, Postings, compute, cuts, gather, spread
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.read_log import Lists
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import (
+    EMPTY,
+    Array,
+    Postings,
+    compute,
+    cuts,
+    gather,
+    spread,
+)
+from cluster_core.columns.reads.read_log import Lists
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.adjacency import Adjacency, PairIndex, pair_keys
 from cluster_core.scan.plan import Direction
 
 __all__ = ["CHAIN_MIN", "FEW_VERTICES", "SIDES", "Hops", "Traversal", "edge_numbers"]

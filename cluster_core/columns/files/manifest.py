@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.columns.data_file import Extent, SavedArray
+from cluster_core.columns.files.data_file import Extent, SavedArray
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Partition, Timestamp
 

@@ -14,7 +14,7 @@ from typing import ClassVar, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["COSINE", "EUCLIDEAN", "SIMILARITIES", "Similarity"]
 

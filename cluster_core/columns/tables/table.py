@@ -24,10 +24,10 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, cuts, gather
-from cluster_core.columns.data_file import TRANSFER_BYTES, DataFile, Extent
-from cluster_core.columns.manifest import SavedTable
-from cluster_core.columns.pages import Paged, Pages
+from cluster_core.columns.files.data_file import TRANSFER_BYTES, DataFile, Extent
+from cluster_core.columns.files.manifest import SavedTable
+from cluster_core.columns.files.pages import Paged, Pages
+from cluster_core.columns.primitives.arrays import EMPTY, Array, cuts, gather
 from cluster_core.columns.shard import Homes
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 

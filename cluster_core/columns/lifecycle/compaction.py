@@ -13,13 +13,13 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.builder import Builder
-from cluster_core.columns.external_sort import Rows
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.table import Kinds, Table
-from cluster_core.columns.traversal import Traversal
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.lifecycle.builder import Builder
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.traversal import Traversal
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.external_sort import Rows
+from cluster_core.columns.tables.table import Kinds, Table
 
 __all__ = ["carry_over", "merge"]
 

@@ -26,15 +26,15 @@ from typing import Any, Final, TypeVar, cast
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, compute
-from cluster_core.columns.data_file import CacheFailed
+from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.generation import Sized
-from cluster_core.columns.overlay_tables import Change, OverlayGeneration, OverlayTable
-from cluster_core.columns.properties import STRING, STRING_CHARACTERS_MAX, UNDECODED
-from cluster_core.columns.table import Table
-from cluster_core.columns.traversal import edge_numbers
-from cluster_core.columns.value_index import ValueIndex
-from cluster_core.columns.view import Gathered, GraphView, values_in
+from cluster_core.columns.primitives.arrays import EMPTY, Array, compute
+from cluster_core.columns.reads.overlay_tables import Change, OverlayGeneration, OverlayTable
+from cluster_core.columns.reads.traversal import edge_numbers
+from cluster_core.columns.reads.view import Gathered, GraphView, values_in
+from cluster_core.columns.tables.properties import STRING, STRING_CHARACTERS_MAX, UNDECODED
+from cluster_core.columns.tables.table import Table
+from cluster_core.columns.tables.value_index import ValueIndex
 from cluster_core.common.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, Partition
 from cluster_core.graph.model.entities import Vertex

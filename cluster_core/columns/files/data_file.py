@@ -18,8 +18,8 @@ from zlib import crc32
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.folder import File, Folder
+from cluster_core.columns.files.folder import File, Folder
+from cluster_core.columns.primitives.arrays import Array
 from cluster_core.errors import Overloaded, Unavailable
 
 __all__ = [

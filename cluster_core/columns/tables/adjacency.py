@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, Postings, gather
+from cluster_core.columns.primitives.arrays import EMPTY, Array, Postings, gather
 
 __all__ = ["Adjacency", "PairIndex", "pair_keys"]
 

@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, Postings, Takes, gather
+from cluster_core.columns.files.pages import zeroed
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.pages import zeroed
-from cluster_core.columns.table import Kind, Kinds, Table
+from cluster_core.columns.primitives.arrays import Array, Postings, Takes, gather
+from cluster_core.columns.tables.table import Kind, Kinds, Table
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.graph.model.values import Value
 

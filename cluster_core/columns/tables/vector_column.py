@@ -13,10 +13,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.data_file import DataFile, Extent, NoRoom
-from cluster_core.columns.pages import zeroed
-from cluster_core.columns.similarity import Similarity
+from cluster_core.columns.files.data_file import DataFile, Extent, NoRoom
+from cluster_core.columns.files.pages import zeroed
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.similarity import Similarity
 from cluster_core.graph.model.values import Value
 
 __all__ = ["VectorColumn"]

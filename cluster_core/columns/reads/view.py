@@ -26,7 +26,10 @@ from typing import Any, Final, NamedTuple, TypeVar, cast
 
 import numpy as np
 
-from cluster_core.columns.arrays import (
+from cluster_core.columns.files.data_file import CacheFailed, NoRoom
+from cluster_core.columns.files.pages import Pages, Pin
+from cluster_core.columns.generation import Generation, Sized, WantedColumn, WantedIndex
+from cluster_core.columns.primitives.arrays import (
     EMPTY,
     VECTOR_ROWS,
     Array,
@@ -37,11 +40,16 @@ from cluster_core.columns.arrays import (
     enumerated,
     spread,
 )
-from cluster_core.columns.data_file import CacheFailed, NoRoom
-from cluster_core.columns.foreign import GATHERED_ROWS_MAX, ForeignRows
-from cluster_core.columns.generation import Generation, Sized, WantedColumn, WantedIndex
-from cluster_core.columns.pages import Pages, Pin
-from cluster_core.columns.properties import (
+from cluster_core.columns.reads.foreign import GATHERED_ROWS_MAX, ForeignRows
+from cluster_core.columns.reads.read_log import ReadLog, ReadRecorder
+from cluster_core.columns.reads.scan_order import (
+    SORTED_ROW_BYTES,
+    by_partition,
+    in_scan_order,
+    merged,
+)
+from cluster_core.columns.shard import Gatherer, Traffic
+from cluster_core.columns.tables.properties import (
     STRING,
     TEXT,
     UNCACHED,
@@ -49,11 +57,8 @@ from cluster_core.columns.properties import (
     VALUE_BYTES,
     PropertyColumn,
 )
-from cluster_core.columns.read_log import ReadLog, ReadRecorder
-from cluster_core.columns.scan_order import SORTED_ROW_BYTES, by_partition, in_scan_order, merged
-from cluster_core.columns.shard import Gatherer, Traffic
-from cluster_core.columns.table import Table
-from cluster_core.columns.value_index import IndexPart, ValueIndex
+from cluster_core.columns.tables.table import Table
+from cluster_core.columns.tables.value_index import IndexPart, ValueIndex
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.graph.model.blocks import decode_all_properties
 from cluster_core.graph.model.entities import Vertex

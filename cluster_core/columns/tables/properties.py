@@ -30,11 +30,12 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns import pages, ticks
-from cluster_core.columns.arrays import EMPTY, Array
-from cluster_core.columns.data_file import DataFile, Extent, NoRoom
-from cluster_core.columns.manifest import SavedColumn, SavedGeneration
-from cluster_core.columns.pages import Paged, Pages
+from cluster_core.columns.files import pages
+from cluster_core.columns.files.data_file import DataFile, Extent, NoRoom
+from cluster_core.columns.files.manifest import SavedColumn, SavedGeneration
+from cluster_core.columns.files.pages import Paged, Pages
+from cluster_core.columns.primitives import ticks
+from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.graph.model.blocks import decode_properties, encode_properties
 from cluster_core.graph.model.values import Value
 

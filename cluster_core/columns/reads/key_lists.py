@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.table import Table
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.reads.view import GraphView
+from cluster_core.columns.tables.table import Table
 
 __all__ = ["key_lists"]
 

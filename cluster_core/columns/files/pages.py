@@ -21,8 +21,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.data_file import Appender, DataFile, Extent, NoRoom
+from cluster_core.columns.files.data_file import Appender, DataFile, Extent, NoRoom
+from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["Paged", "Pages", "PagesWriter", "Pin", "zeroed"]
 

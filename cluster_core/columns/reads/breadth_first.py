@@ -15,10 +15,10 @@ from typing import Final, Literal, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, compute, gather
-from cluster_core.columns.dense_ids import DenseIds
-from cluster_core.columns.traversal import CHAIN_MIN, FEW_VERTICES, Hops, Traversal
-from cluster_core.columns.view import GraphView
+from cluster_core.columns.primitives.arrays import Array, compute, gather
+from cluster_core.columns.primitives.dense_ids import DenseIds
+from cluster_core.columns.reads.traversal import CHAIN_MIN, FEW_VERTICES, Hops, Traversal
+from cluster_core.columns.reads.view import GraphView
 
 __all__ = ["UNLIMITED", "BreadthFirstSearch", "Reached", "meet"]
 

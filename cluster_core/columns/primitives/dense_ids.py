@@ -8,7 +8,15 @@ from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, VECTOR_ROWS, Array, Postings, Spend, compute, hashed
+from cluster_core.columns.primitives.arrays import (
+    EMPTY,
+    VECTOR_ROWS,
+    Array,
+    Postings,
+    Spend,
+    compute,
+    hashed,
+)
 from cluster_core.graph.model.values import INT_MIN
 
 __all__ = ["DenseIds"]

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.arrays import EMPTY, Array, Postings
-from cluster_core.columns.properties import FLOAT, INTEGER, STRING, PropertyColumn
+from cluster_core.columns.primitives.arrays import EMPTY, Array, Postings
+from cluster_core.columns.tables.properties import FLOAT, INTEGER, STRING, PropertyColumn
 
 __all__ = ["IndexPart", "ValueIndex"]
 

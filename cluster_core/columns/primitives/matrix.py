@@ -11,8 +11,8 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array
-from cluster_core.columns.similarity import Similarity
+from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.similarity import Similarity
 
 __all__ = ["Matrix"]
 

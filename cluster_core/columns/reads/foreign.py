@@ -17,11 +17,11 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.arrays import Array, Spend
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.properties import VALUE_BYTES, PropertyColumn
+from cluster_core.columns.primitives.arrays import Array, Spend
 from cluster_core.columns.shard import ForeignKeys, Gatherer
-from cluster_core.columns.table import Table
+from cluster_core.columns.tables.properties import VALUE_BYTES, PropertyColumn
+from cluster_core.columns.tables.table import Table
 
 __all__ = ["GATHERED_ROWS_MAX", "ForeignRows"]
 

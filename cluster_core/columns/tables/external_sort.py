@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from cluster_core.columns.adjacency import pair_keys
-from cluster_core.columns.arrays import Array, compute, cuts, take_bytes
-from cluster_core.columns.data_file import Appender, Extent
+from cluster_core.columns.files.data_file import Appender, Extent
+from cluster_core.columns.primitives.arrays import Array, compute, cuts, take_bytes
+from cluster_core.columns.tables.adjacency import pair_keys
 
 __all__ = ["RUN_BYTES", "Rows", "Sorter", "Spool"]
 

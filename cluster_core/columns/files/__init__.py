@@ -1,0 +1,1 @@
+"""The files of a generation, and the arrays that are paged in from them."""

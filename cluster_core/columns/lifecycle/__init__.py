@@ -1,0 +1,1 @@
+"""The life cycle of a generation: building, compacting, saving and evicting it."""

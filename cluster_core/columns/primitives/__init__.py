@@ -1,0 +1,1 @@
+"""Array primitives, which the vectorized operators use too."""

@@ -1,0 +1,1 @@
+"""Reads of the column cache: views at a timestamp, traversals and overlays."""

@@ -1,0 +1,1 @@
+"""The structures of a generation: rows, adjacency, properties, indexes and statistics."""
