@@ -20,8 +20,8 @@ import typer
 
 from benchmarks.command import say, start
 from benchmarks.usage import core_percent
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import KnownMembers
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.member_directory import KnownMembers
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest
 from cluster_core.graph.requests.operations import CreateNode

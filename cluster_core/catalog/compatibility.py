@@ -15,9 +15,9 @@ from typing import Annotated, Final
 import msgspec
 
 from cluster_core.catalog.databases import Databases
-from cluster_core.catalog.member_directory import MemberDirectory
-from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.servers.member_directory import MemberDirectory
+from cluster_core.catalog.servers.members import Members
 from cluster_core.common import levels
 from cluster_core.common.types import NodeId
 from cluster_core.common.versions import COMPATIBILITY_LEVELS, require_version

@@ -22,11 +22,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo, DatabaseRow, Quorum
-from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers.members import Members
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
 from cluster_core.errors import KotobaError, Unavailable

@@ -39,7 +39,7 @@ from cluster_core.catalog.database_table import (
     valid_name,
 )
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common import versions
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock

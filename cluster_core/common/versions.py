@@ -1,7 +1,7 @@
 """Feature gates: the cluster version from which each feature may be used.
 
 A feature that an older server would misread compares ``Router.cluster_version()`` with its constant
-here, and falls back or refuses below it. ``catalog/cluster_version.py`` raises the version.
+here, and falls back or refuses below it. ``catalog/servers/cluster_version.py`` raises the version.
 """
 
 from __future__ import annotations

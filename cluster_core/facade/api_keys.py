@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.catalog.access.api_keys import ApiKey, Role
 from cluster_core.common.security.principals import Principal
 from cluster_core.common.types import (
     Digest,

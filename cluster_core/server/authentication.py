@@ -11,9 +11,9 @@ from collections.abc import Callable
 from hmac import compare_digest
 from typing import NamedTuple
 
-from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, ApiKeys, initial_keys
-from cluster_core.catalog.logins import Logins
-from cluster_core.catalog.principals import key_principal
+from cluster_core.catalog.access.api_keys import ANONYMOUS, ApiKey, ApiKeys, initial_keys
+from cluster_core.catalog.access.logins import Logins
+from cluster_core.catalog.access.principals import key_principal
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.common.types import Digest

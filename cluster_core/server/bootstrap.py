@@ -1,7 +1,7 @@
 """Cluster bootstrap and join: how an empty store becomes a member of a cluster.
 
-Every agreement is durable before it is acted on (``catalog/identity.py``), so a store bootstraps or
-joins only once. A join that is repeated after a lost response yields the same member.
+Every agreement is durable before it is acted on (``catalog/servers/identity.py``), so a store
+bootstraps or joins only once. A join that is repeated after a lost response yields the same member.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import KnownMembers, MemberDirectory
-from cluster_core.catalog.members import Members
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.member_directory import KnownMembers, MemberDirectory
+from cluster_core.catalog.servers.members import Members
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Transport

@@ -7,17 +7,17 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Literal, Protocol
 
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.divergences import Divergences
-from cluster_core.catalog.index_backfill import IndexBackfill
-from cluster_core.catalog.indexes import IndexTable
-from cluster_core.catalog.key_claims import KeyClaims
-from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.unique_backfill import UniqueBackfill
-from cluster_core.catalog.users import Users
+from cluster_core.catalog.schema.index_backfill import IndexBackfill
+from cluster_core.catalog.schema.indexes import IndexTable
+from cluster_core.catalog.schema.key_claims import KeyClaims
+from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
+from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.columns.files.folder import Folder
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deployment import Deployment, Setting

@@ -13,7 +13,7 @@ from itertools import compress
 from typing import Final, NamedTuple, TypeVar
 
 from cluster_core.catalog.databases import DatabaseInfo
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Clock
 from cluster_core.common.release import VERSION

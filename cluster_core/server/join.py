@@ -18,7 +18,7 @@ import asyncio
 import logging
 from typing import Final
 
-from cluster_core.catalog.members import Members
+from cluster_core.catalog.servers.members import Members
 from cluster_core.common.deadlines import within
 from cluster_core.errors import KotobaError
 from cluster_core.replication.clock_skew import ClockSkewMonitor, VerifiedWallClock

@@ -17,9 +17,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, TypeVar
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, Endpoints
-from cluster_core.catalog.password_hasher import PasswordHasher
+from cluster_core.catalog.access.password_hasher import PasswordHasher
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.member_directory import EXCHANGE_MEMBERS, Endpoints
 from cluster_core.columns.files.folder import DiskFolder, Folder, MemoryFolder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format

@@ -43,7 +43,7 @@ from typing import Final
 import msgspec
 from rocksdict import AccessType, DBRecoveryMode, Options, Rdict, ReadOptions
 
-from cluster_core.catalog.initial_placement import INITIAL_CLUSTER, partition_table
+from cluster_core.catalog.servers.initial_placement import INITIAL_CLUSTER, partition_table
 from cluster_core.common import descriptors
 from cluster_core.common.data_format import (
     FORMAT_AT_START,

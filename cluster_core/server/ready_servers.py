@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from cluster_core.catalog.member_directory import MemberDirectory
+from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.common.types import NodeId
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.messaging.rpc import PeerRpc

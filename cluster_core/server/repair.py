@@ -24,10 +24,10 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.members import Members
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Transport, Volume

@@ -7,22 +7,22 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
 
-from cluster_core.catalog.api_keys import ApiKeys, initial_keys
-from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.catalog.access.api_keys import ApiKeys, initial_keys
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.password_hasher import PasswordHasher
+from cluster_core.catalog.access.users import Users, initial_accounts
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.catalog.divergences import Divergences
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.initial_placement import partition_table
-from cluster_core.catalog.member_directory import Endpoints, MemberDirectory
-from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.password_hasher import PasswordHasher
-from cluster_core.catalog.placements import Placements
-from cluster_core.catalog.users import Users, initial_accounts
+from cluster_core.catalog.servers.cluster_version import ClusterVersion
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.initial_placement import partition_table
+from cluster_core.catalog.servers.member_directory import Endpoints, MemberDirectory
+from cluster_core.catalog.servers.members import Members
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.columns.files.folder import Folder
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deployment import Setting

@@ -5,7 +5,7 @@ log entries in each, so it is taken only where it is free or needed:
 
 - The home, and every partition with another part, logs an intent anyway.
 - A lookup by a unique key rests on its index. A dropped index is enforced until the intents of such
-  lookups are decided (``catalog/index_progress.py``), and a round leaves none.
+  lookups are decided (``catalog/schema/index_progress.py``), and a round leaves none.
 - Listed keys are locked if the round has no room for them.
 
 A transaction locks all its reads if it is large, or if a server would examine more adjacency

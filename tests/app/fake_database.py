@@ -10,9 +10,9 @@ from typing import Any, Self
 
 import msgspec
 
-from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey, Role
+from cluster_core.catalog.access.api_keys import ANONYMOUS, ApiKey, Role
+from cluster_core.catalog.access.principals import UNRESTRICTED, key_principal
 from cluster_core.catalog.databases import DatabaseInfo, not_found
-from cluster_core.catalog.principals import UNRESTRICTED, key_principal
 from cluster_core.common.activity import RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.memory import MemoryBudget

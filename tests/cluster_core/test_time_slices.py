@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from cluster_core.catalog import key_claims, partition_indexes
+from cluster_core.catalog.schema import key_claims, partition_indexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.reads import view
 from cluster_core.common.config import ClusterConfig

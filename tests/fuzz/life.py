@@ -14,7 +14,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from cluster_core.catalog.cluster_version import PREPARE
+from cluster_core.catalog.servers.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.shard import ForeignKeys

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog.api_keys import ApiKey, id_of
+from cluster_core.catalog.access.api_keys import ApiKey, id_of
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import INDEXES_CEILING
 from cluster_core.errors import InvalidRequest, KotobaError

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 import pytest
 
-from cluster_core.catalog.member_directory import MemberDirectory
+from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import NodeId

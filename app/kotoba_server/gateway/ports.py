@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, Protocol, Self
 
-from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.catalog.access.api_keys import ApiKey, Role
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster_core.catalog.access.users import ALL_DATABASES, HOME_DATABASE, Users
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
-from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, Users
 from cluster_core.common.security.principals import Privilege
 from cluster_core.coordinator.administration.compatibility import require_level, set_level
 from cluster_core.coordinator.administration.context import Request

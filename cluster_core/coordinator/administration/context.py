@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeAlias
 
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.databases import Databases
-from cluster_core.catalog.users import Users
 from cluster_core.common.activity import ClientInfo
 
 __all__ = ["Catalog", "Request", "Row"]

@@ -10,6 +10,15 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
+from cluster_core.catalog.access.principals import Principals, key_principal
+from cluster_core.catalog.access.users import (
+    ALL_DATABASES,
+    HOME_DATABASE,
+    PUBLIC,
+    Grant,
+    User,
+    UserRole,
+)
 from cluster_core.catalog.credentials import (
     ADMIN,
     BUILT_IN_ROLES,
@@ -18,8 +27,6 @@ from cluster_core.catalog.credentials import (
     Credentials,
     Role,
 )
-from cluster_core.catalog.principals import Principals, key_principal
-from cluster_core.catalog.users import ALL_DATABASES, HOME_DATABASE, PUBLIC, Grant, User, UserRole
 from cluster_core.common.activity import DATABASE
 from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
 from cluster_core.coordinator.administration.compatibility import edition

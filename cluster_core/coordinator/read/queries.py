@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.indexes import IndexTable
-from cluster_core.catalog.key_resolver import KeyResolver
+from cluster_core.catalog.schema.indexes import IndexTable
+from cluster_core.catalog.schema.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.tenants import OWNER, Slots

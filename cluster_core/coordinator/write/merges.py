@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from cluster_core.catalog.indexes import IndexTable
-from cluster_core.catalog.key_resolver import KeyResolver
+from cluster_core.catalog.schema.indexes import IndexTable
+from cluster_core.catalog.schema.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.partitions import Partitions

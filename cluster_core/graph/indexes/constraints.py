@@ -6,7 +6,7 @@ version of each entity that a transaction writes, so intermediate states may vio
 
 **Invariant.** A partition that has logged READY holds no violating entity. Writes evaluated after
 its BUILDING entry are checked, and all earlier ones are validated before READY is logged
-(``catalog/partition_indexes.py``).
+(``catalog/schema/partition_indexes.py``).
 """
 
 from __future__ import annotations

@@ -17,9 +17,9 @@ from cluster_core.catalog.database_table import (
     DatabaseRow,
     decode_counters,
 )
-from cluster_core.catalog.indexes import LAST_INDEX_STATE
-from cluster_core.catalog.initial_placement import INITIAL_CLUSTER
-from cluster_core.catalog.members import MEMBERS
+from cluster_core.catalog.schema.indexes import LAST_INDEX_STATE
+from cluster_core.catalog.servers.initial_placement import INITIAL_CLUSTER
+from cluster_core.catalog.servers.members import MEMBERS
 from cluster_core.common.types import META_GROUP, ReplicaId
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from cluster_core.catalog.database_table import DatabaseRow, DatabaseTable, decode_row
-from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.catalog.servers.initial_placement import partition_table
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import RAFT, Engine
 from cluster_core.common.types import GroupId

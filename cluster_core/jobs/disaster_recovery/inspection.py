@@ -9,8 +9,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import KnownMembers
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.member_directory import KnownMembers
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import META_GROUP, GroupId, NodeName, ReplicaId, Timestamp
 from cluster_core.errors import InvalidRequest

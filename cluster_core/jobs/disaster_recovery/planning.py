@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.database_table import DatabaseInfo, DatabaseRow, Founders
-from cluster_core.catalog.member_directory import Endpoints, KnownMembers
-from cluster_core.catalog.members import MEMBERS
+from cluster_core.catalog.servers.member_directory import Endpoints, KnownMembers
+from cluster_core.catalog.servers.members import MEMBERS
 from cluster_core.common.types import (
     META_GROUP,
     GroupId,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import chain
 
-from cluster_core.catalog.identity import Identity, membership_records
+from cluster_core.catalog.servers.identity import Identity, membership_records
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import InvalidRequest

@@ -17,8 +17,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.initial_placement import partition_table
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, FAMILIES, RAFT, Engine
 from cluster_core.common.types import (

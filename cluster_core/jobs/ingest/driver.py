@@ -17,13 +17,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
-from cluster_core.catalog.indexes import declare_in, drop_in
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
+from cluster_core.catalog.schema.indexes import declare_in, drop_in
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import Digest

@@ -8,11 +8,11 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
-from cluster_core.catalog.indexes import path_of, require_room_for
+from cluster_core.catalog.schema.indexes import path_of, require_room_for
 from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within

@@ -13,10 +13,10 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
-from cluster_core.catalog.indexes import require_kinds, require_room_for
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.schema.indexes import require_kinds, require_room_for
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine

@@ -26,8 +26,8 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.database_table import DatabaseInfo
-from cluster_core.catalog.initial_placement import initial_entry, partition_table
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers.initial_placement import initial_entry, partition_table
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId

@@ -23,9 +23,9 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers.members import Members
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.databases import Databases
-from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import Conflict, Unavailable
 from cluster_core.graph.indexes.definitions import IndexState

@@ -15,8 +15,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig

@@ -13,8 +13,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
 from cluster_core.catalog.credentials import NO_ACCOUNTS
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup

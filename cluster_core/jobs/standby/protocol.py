@@ -16,7 +16,7 @@ from typing import Annotated, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from cluster_core.catalog.credential_table import ACCOUNTS_BYTES_MAX, size_of
+from cluster_core.catalog.access.credential_table import ACCOUNTS_BYTES_MAX, size_of
 from cluster_core.catalog.credentials import (
     KEYS_MAX,
     NO_ACCOUNTS,

@@ -12,11 +12,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog import journal
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.compatibility import Compatibility
-from cluster_core.catalog.credential_table import CredentialTable
-from cluster_core.catalog.indexes import declare_in, drop_in, require_kinds
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
+from cluster_core.catalog.schema.indexes import declare_in, drop_in, require_kinds
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import GroupId, Timestamp

@@ -41,7 +41,7 @@ understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
 """
 
 FIRST_CLUSTER_VERSION: Final = 7
-"""The version of a cluster that has not recorded one (``catalog/cluster_version.py``)."""
+"""The version of a cluster that has not recorded one (``catalog/servers/cluster_version.py``)."""
 
 
 class Welcome(msgspec.Struct, array_like=True, frozen=True):

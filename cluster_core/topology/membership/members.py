@@ -58,7 +58,7 @@ class Damage(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Member(msgspec.Struct, array_like=True, frozen=True):
-    """One member. Its addresses are those that it joined with (``catalog/member_directory.py``)."""
+    """A member, with its addresses when it joined (``catalog/servers/member_directory.py``)."""
 
     node_id: NodeId
     number: ReplicaId
@@ -115,7 +115,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
     forgets: bool = False
     """True once removed members have been dropped. Any name may then have been used as an id."""
     cluster_version: int = FIRST_CLUSTER_VERSION
-    """The newest protocol that every member supports (``catalog/cluster_version.py``)."""
+    """The newest protocol that every member supports (``catalog/servers/cluster_version.py``)."""
     recorded_level: int = levels.UNRECORDED
 
     # Queries.

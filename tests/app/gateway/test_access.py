@@ -14,7 +14,7 @@ import pytest
 from fastapi import APIRouter
 from starlette.routing import compile_path
 
-from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.catalog.access.api_keys import ApiKey, Role
 from cluster_core.common.config import LimitConfig
 from kotoba_server import audit
 from kotoba_server.gateway import access

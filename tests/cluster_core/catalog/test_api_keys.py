@@ -8,7 +8,7 @@ from hashlib import sha256
 
 import pytest
 
-from cluster_core.catalog.api_keys import ANONYMOUS
+from cluster_core.catalog.access.api_keys import ANONYMOUS
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, KeyConfig
 from cluster_core.common.hlc import first_of_ms

@@ -9,8 +9,8 @@ from typing import cast
 
 import pytest
 
-from cluster_core.catalog import unique_backfill
-from cluster_core.catalog.key_claims import KeyClaims
+from cluster_core.catalog.schema import unique_backfill
+from cluster_core.catalog.schema.key_claims import KeyClaims
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA

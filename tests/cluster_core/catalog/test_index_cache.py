@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from cluster_core.catalog.index_cache import IndexCache
+from cluster_core.catalog.schema.index_cache import IndexCache
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, maintained
 from cluster_core.graph.indexes.unique import unique_indexes
 

@@ -7,7 +7,7 @@ from zlib import crc32
 import msgspec
 import pytest
 
-from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.catalog.servers.initial_placement import partition_table
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import META_GROUP
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile

@@ -9,8 +9,8 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from cluster_core.catalog import logins, password_hasher
-from cluster_core.catalog import users as users_module
+from cluster_core.catalog.access import logins, password_hasher
+from cluster_core.catalog.access import users as users_module
 from cluster_core.catalog.credentials import ApiKey
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, KeyConfig

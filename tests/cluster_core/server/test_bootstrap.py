@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog.member_directory import EXCHANGE_MEMBERS, KnownMembers
+from cluster_core.catalog.servers.member_directory import EXCHANGE_MEMBERS, KnownMembers
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import InvalidRequest, Refused, Unavailable

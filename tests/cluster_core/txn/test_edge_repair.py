@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 import pytest
 
-from cluster_core.catalog.identity import Identity, membership_records
+from cluster_core.catalog.servers.identity import Identity, membership_records
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA, RAFT, Engine

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.catalog import partition_indexes
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema import partition_indexes
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
 from cluster_core.graph.evaluation import (
     evaluate,

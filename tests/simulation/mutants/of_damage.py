@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.servers.identity import Identity
 from cluster_core.server.repair import Replacements, StoreRepair
 from cluster_core.topology.membership.members import MemberList
 from tests.simulation.mutants.hunt import Everywhere, Mutant

@@ -12,7 +12,7 @@ from cluster_core.catalog import databases
 from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.database_table import DatabaseRow
 from cluster_core.catalog.databases import Databases
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, name_of
 from cluster_core.jobs.rebalance import local_replicas

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog import indexes
-from cluster_core.catalog.index_progress import IndexProgress
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema import indexes
+from cluster_core.catalog.schema.index_progress import IndexProgress
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.schedules import drops

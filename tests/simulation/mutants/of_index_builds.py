@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster_core.catalog import key_claims
-from cluster_core.catalog.index_backfill import IndexBackfill
-from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema import key_claims
+from cluster_core.catalog.schema.index_backfill import IndexBackfill
+from cluster_core.catalog.schema.key_claims import ClaimBatch, KeyClaims
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.graph.evaluation import key_ownership
 from cluster_core.graph.evaluation.parts import ChangeKey, Outcome, View
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant, Scenario

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.graph.evaluation import evaluate
 from cluster_core.graph.indexes import definitions as indexes
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState

@@ -8,9 +8,9 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import MemberDirectory
-from cluster_core.catalog.members import Members
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.member_directory import MemberDirectory
+from cluster_core.catalog.servers.members import Members
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Engine, Hello, Random
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName

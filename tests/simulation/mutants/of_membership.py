@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog import member_directory
-from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.servers import member_directory
+from cluster_core.catalog.servers.identity import Identity
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Engine, Hello, Random
 from cluster_core.common.types import NodeId, NodeName

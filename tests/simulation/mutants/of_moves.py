@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog import placements
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers import placements
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
 from cluster_core.jobs.rebalance import local_replicas, replica_mover

@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from cluster_core.catalog import index_progress
-from cluster_core.catalog.index_progress import IndexProgress
+from cluster_core.catalog.schema import index_progress
+from cluster_core.catalog.schema.index_progress import IndexProgress
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution import (

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.servers.identity import Identity
 from cluster_core.common.hlc import COUNTER_BITS, TIMESTAMP_MAX, HybridClock
 from cluster_core.common.ports import Clock
 from cluster_core.common.types import GroupId, Timestamp

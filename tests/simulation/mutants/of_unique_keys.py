@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.unique_backfill import UniqueBackfill
+from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import id_of

@@ -1,11 +1,11 @@
-"""Mutants of the cluster version (``catalog/cluster_version.py``)."""
+"""Mutants of the cluster version (``catalog/servers/cluster_version.py``)."""
 
 from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.catalog.servers.cluster_version import ClusterVersion
 from cluster_core.common.types import NodeId
 from cluster_core.topology.membership.members import MemberList
 from tests.simulation.mutants.hunt import Everywhere, Mutant

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.api_keys import ANONYMOUS, ApiKey
-from cluster_core.catalog.credential_table import OPEN_AFTER_S, CredentialTable
+from cluster_core.catalog.access.api_keys import ANONYMOUS, ApiKey
+from cluster_core.catalog.access.credential_table import OPEN_AFTER_S, CredentialTable
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.ports import RAFT

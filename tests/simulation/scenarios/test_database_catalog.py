@@ -8,8 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.catalog import databases, placements
+from cluster_core.catalog import databases
 from cluster_core.catalog.database_table import decode_row
+from cluster_core.catalog.servers import placements
 from cluster_core.common.deadlines import within
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from tests.simulation.harness.world import World, play

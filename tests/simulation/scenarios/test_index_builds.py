@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.pacer import Pacer
 from cluster_core.coordinator.derived import version_source

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.catalog.member_directory import MemberDirectory
+from cluster_core.catalog.servers.member_directory import MemberDirectory
 from tests.simulation.harness.world import play
 from tests.simulation.schedules.steps import TWO_PARTITIONS, settle
 

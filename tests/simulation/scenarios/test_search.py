@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
 from cluster_core.coordinator.derived.search import indexes, local_index
 from cluster_core.coordinator.derived.search.local_index import LocalIndex

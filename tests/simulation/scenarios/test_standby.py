@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.users import Users
+from cluster_core.catalog.access.users import Users
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import Protocols
 from cluster_core.common.versions import REPARTITIONING

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.catalog.placements import Placements
+from cluster_core.catalog.servers.placements import Placements
 from cluster_core.server.health import health_of, status_of
 from tests.simulation.checks.invariants.truthful_status import TruthfulStatus
 from tests.simulation.checks.invariants.view import Views

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.catalog import partition_indexes
+from cluster_core.catalog.schema import partition_indexes
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.runs import FORGETFUL, run

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.catalog import index_backfill
+from cluster_core.catalog.schema import index_backfill
 from cluster_core.coordinator.derived import backlog, column_cache, version_source
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.replication import router

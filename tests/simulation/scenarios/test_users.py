@@ -7,9 +7,9 @@ from contextlib import suppress
 
 import pytest
 
-from cluster_core.catalog.credential_table import CredentialTable
-from cluster_core.catalog.logins import Logins
-from cluster_core.catalog.users import Users
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.logins import Logins
+from cluster_core.catalog.access.users import Users
 from cluster_core.common.activity import ClientInfo
 from cluster_core.errors import Unavailable
 from tests.simulation.harness.world import World, play

@@ -11,7 +11,7 @@ from functools import partial
 from itertools import combinations, pairwise, permutations
 from typing import Any
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import NodeId
 from cluster_core.errors import OutcomeUnknown, RetryError

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.errors import Conflict, ConstraintViolated, KotobaError

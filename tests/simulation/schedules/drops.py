@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import META_GROUP, group_of

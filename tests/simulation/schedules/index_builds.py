@@ -12,10 +12,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster_core.catalog import unique_backfill
-from cluster_core.catalog.index_progress import ASKED_MAX, IndexProgress
-from cluster_core.catalog.key_claims import KeyClaims
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema import unique_backfill
+from cluster_core.catalog.schema.index_progress import ASKED_MAX, IndexProgress
+from cluster_core.catalog.schema.key_claims import KeyClaims
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.common.types import Digest
 from cluster_core.errors import AlreadyExists, KotobaError, RequestError
 from cluster_core.graph.requests.operations import DeleteNode, UpdateNode

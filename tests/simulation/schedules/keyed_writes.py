@@ -10,7 +10,7 @@ import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import Digest, group_of
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, OutcomeUnknown

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.catalog.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import Digest, GroupId, group_of
 from cluster_core.graph.model.entities import Vertex

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from cluster_core.catalog.users import Users
+from cluster_core.catalog.access.users import Users
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP

@@ -13,7 +13,7 @@ from starlette.convertors import StringConvertor, register_url_convertor
 from starlette.routing import BaseRoute, Match, Mount, compile_path
 from starlette.types import Scope
 
-from cluster_core.catalog.api_keys import Role
+from cluster_core.catalog.access.api_keys import Role
 from cluster_core.common.security.principals import ALL_DATABASES, Principal, Privilege
 from cluster_core.errors import Forbidden, PasswordChangeRequired
 

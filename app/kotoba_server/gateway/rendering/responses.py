@@ -13,7 +13,7 @@ import msgspec
 import orjson
 from fastapi import Response
 
-from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.catalog.access.api_keys import ApiKey
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.time_slice import TimeSlice

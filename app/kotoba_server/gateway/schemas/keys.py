@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import Field
 from typing_extensions import TypeAliasType
 
-from cluster_core.catalog.api_keys import KEY_DATABASES_MAX, KEY_NAME_PATTERN
+from cluster_core.catalog.access.api_keys import KEY_DATABASES_MAX, KEY_NAME_PATTERN
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.values import (
     InstantText,

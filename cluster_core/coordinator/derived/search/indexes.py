@@ -14,7 +14,7 @@ from functools import partial
 from math import inf
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.metrics import SearchMetrics

@@ -19,7 +19,7 @@ from math import inf, isfinite
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from cluster_core.catalog.principals import Principals
+from cluster_core.catalog.access.principals import Principals
 from cluster_core.common.activity import (
     SYSTEM_DATABASE,
     ClientInfo,

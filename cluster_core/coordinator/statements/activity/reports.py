@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.statement_statistics import (

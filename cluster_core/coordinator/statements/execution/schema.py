@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from functools import lru_cache
 from typing import Final
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.deadlines import left_ms
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.coordinator.derived.search.indexes import SearchIndexes

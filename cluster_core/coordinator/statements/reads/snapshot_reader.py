@@ -13,7 +13,7 @@ from itertools import compress, repeat
 from operator import not_
 from typing import Final, TypeVar, cast
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.columns.reads.read_log import ReadLog
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig

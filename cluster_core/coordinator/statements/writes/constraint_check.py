@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest
 from cluster_core.cypher.values import Element, Node, Relationship

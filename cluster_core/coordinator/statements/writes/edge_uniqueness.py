@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES, Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader

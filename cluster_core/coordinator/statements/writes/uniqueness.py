@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final
 
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.scheduler import give_way
 from cluster_core.common.time_slice import in_slices
 from cluster_core.common.types import Digest, id_of

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster_core.catalog.index_progress import IndexProgress
-from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.schema.index_progress import IndexProgress
+from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.errors import CypherError

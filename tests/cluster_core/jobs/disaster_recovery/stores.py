@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import KnownMembers
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.member_directory import KnownMembers
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, Timestamp

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from cluster_core.catalog.initial_placement import partition_table
-from cluster_core.catalog.member_directory import Endpoints
+from cluster_core.catalog.servers.initial_placement import partition_table
+from cluster_core.catalog.servers.member_directory import Endpoints
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.disaster_recovery import FORMAT, RecoveryPlan, StoreInspection, inspect, plan

@@ -7,8 +7,8 @@ from functools import partial
 
 import pytest
 
-from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import KnownMembers
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.catalog.servers.member_directory import KnownMembers
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.jobs.rebalance.local_replicas import first_records

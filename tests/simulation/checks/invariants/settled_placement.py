@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import msgspec
 
-from cluster_core.catalog.initial_placement import INITIAL_CLUSTER
+from cluster_core.catalog.servers.initial_placement import INITIAL_CLUSTER
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.storage import keys

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 
-from cluster_core.catalog.member_directory import KnownMembers
+from cluster_core.catalog.servers.member_directory import KnownMembers
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import RAFT, Batch, Clock, Engine, Random
 from cluster_core.common.types import NodeName

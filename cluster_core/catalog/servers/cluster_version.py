@@ -23,9 +23,9 @@ import logging
 from collections.abc import Callable, Collection
 from typing import Final
 
-from cluster_core.catalog.member_directory import MemberDirectory
-from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.servers.member_directory import MemberDirectory
+from cluster_core.catalog.servers.members import Members
 from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.status import UpgradeStatus
 from cluster_core.common.types import NodeId

@@ -24,9 +24,9 @@ from typing import Final, TypeVar
 import msgspec
 
 from cluster_core.catalog import journal
+from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.catalog.principals import Principals
 from cluster_core.common import versions
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.deadlines import within

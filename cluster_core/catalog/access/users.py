@@ -20,7 +20,9 @@ from typing import Final
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from cluster_core.catalog.credential_table import CredentialTable
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.logins import Logins, source_of
+from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.credentials import (
     ADMIN,
     BUILT_IN_ROLES,
@@ -36,8 +38,6 @@ from cluster_core.catalog.credentials import (
     User,
     UserRole,
 )
-from cluster_core.catalog.logins import Logins, source_of
-from cluster_core.catalog.password_hasher import PasswordHasher
 from cluster_core.common.activity import ClientInfo
 from cluster_core.common.ports import Random
 from cluster_core.common.security.passwords import (

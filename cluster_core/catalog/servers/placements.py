@@ -29,8 +29,8 @@ from cluster_core.catalog.database_table import (
     decode_counters,
     decode_row,
 )
-from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.servers.members import Members
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, group_of, name_of
 from cluster_core.errors import (
     AlreadyExists,

@@ -39,10 +39,10 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from cluster_core.catalog.index_progress import ASKED_MAX, Scanned, Violations
-from cluster_core.catalog.indexes import IndexTable
-from cluster_core.catalog.partition_indexes import PartitionIndexes
-from cluster_core.catalog.unique_backfill import UniqueBackfill
+from cluster_core.catalog.schema.index_progress import ASKED_MAX, Scanned, Violations
+from cluster_core.catalog.schema.indexes import IndexTable
+from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
+from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock

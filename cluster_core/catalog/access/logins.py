@@ -27,8 +27,8 @@ from ipaddress import IPv6Address
 from math import ceil
 from typing import Final
 
-from cluster_core.catalog.credential_table import CredentialTable
-from cluster_core.catalog.password_hasher import PasswordHasher
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.common.security.passwords import SALT_BYTES, PasswordHash
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import LoginThrottled, Overloaded

@@ -16,13 +16,13 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.duplicates import (
+from cluster_core.catalog.schema.duplicates import (
     Duplicate,
     decode_duplicates,
     duplicates_key,
     encode_duplicates,
 )
-from cluster_core.catalog.index_cache import IndexCache
+from cluster_core.catalog.schema.index_cache import IndexCache
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.pacer import EVALUATION_REST, Pacer

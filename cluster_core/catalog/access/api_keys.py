@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog.credential_table import CredentialTable, Table
+from cluster_core.catalog.access.credential_table import CredentialTable, Table
 from cluster_core.catalog.credentials import (
     DATABASE_PATTERN,
     KEYS_MAX,

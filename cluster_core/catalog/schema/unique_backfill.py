@@ -14,9 +14,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.duplicates import DUPLICATES_MAX, Duplicate
-from cluster_core.catalog.key_claims import ClaimBatch, KeyClaims
-from cluster_core.catalog.partition_indexes import Cursor, PartitionIndexes
+from cluster_core.catalog.schema.duplicates import DUPLICATES_MAX, Duplicate
+from cluster_core.catalog.schema.key_claims import ClaimBatch, KeyClaims
+from cluster_core.catalog.schema.partition_indexes import Cursor, PartitionIndexes
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster_core.catalog.indexes import IndexTable, path_of
+from cluster_core.catalog.schema.indexes import IndexTable, path_of
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable, error_from_fields
 from cluster_core.graph.evaluation.keyed_operations import NodeKey
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState

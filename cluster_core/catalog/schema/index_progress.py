@@ -13,7 +13,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-from cluster_core.catalog.duplicates import Duplicate, stored_duplicates
+from cluster_core.catalog.schema.duplicates import Duplicate, stored_duplicates
 from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.status import IndexStatus

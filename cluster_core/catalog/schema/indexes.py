@@ -17,9 +17,9 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog import journal
-from cluster_core.catalog.index_cache import IndexCache
-from cluster_core.catalog.index_progress import ASKED_MAX, IndexProgress
 from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.schema.index_cache import IndexCache
+from cluster_core.catalog.schema.index_progress import ASKED_MAX, IndexProgress
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import DATA, Engine

@@ -1,0 +1,1 @@
+"""Indexes and constraints: their definitions, and the backfills that build them."""

@@ -1,0 +1,1 @@
+"""Servers: their identity, membership and version, and the placement of replicas."""
