@@ -25,7 +25,7 @@ from msgspec import Struct, structs
 
 from benchmarks.command import say, start
 from cluster_core import KotobaCluster
-from cluster_core.common.statement_usage import Usage
+from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.coordinator.statements.activity.registry import Activity
 
 _KEYS: Final = 1_000

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
         ReplicationConfig,
         StorageConfig,
     )
-    from cluster_core.common.status import (
+    from cluster_core.common.reports.status import (
         ClusterStatus,
         HealthStatus,
         PartitionStatus,
@@ -153,7 +153,7 @@ _SYNONYMS: Final = {
 
 _HOMES: Final = (
     "cluster_core.common.config",
-    "cluster_core.common.status",
+    "cluster_core.common.reports.status",
     "cluster_core.server.diagnostics",
     "cluster_core.graph.model.events",
     "cluster_core.graph.model.cid",

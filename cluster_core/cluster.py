@@ -20,7 +20,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deployment import Setting
 from cluster_core.common.ports import (
     Clock,
     Engine,
@@ -31,6 +30,7 @@ from cluster_core.common.ports import (
     Transport,
     Volume,
 )
+from cluster_core.common.reports.deployment import Setting
 from cluster_core.common.types import (
     NODE_ID_PATTERN,
     NodeName,

@@ -15,8 +15,8 @@ from typing import Final
 
 import pytest
 
-from cluster_core.common.data_format import FORMAT_VERSION, OLDEST_READ
 from cluster_core.common.release import VERSION
+from cluster_core.common.versioning.data_format import FORMAT_VERSION, OLDEST_READ
 from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.daemon.drain import STOP_S_MAX

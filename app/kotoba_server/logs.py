@@ -7,7 +7,7 @@ import re
 import sys
 from typing import Final, Literal
 
-from cluster_core.common.tracing import REQUEST_ID
+from cluster_core.common.reports.tracing import REQUEST_ID
 
 # structlog would import rich for colored tracebacks, which are not used: 0.15 s of each start.
 _hides_rich = "rich" not in sys.modules

@@ -13,7 +13,7 @@ from typing import Final
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from cluster_core.common import tracing
+from cluster_core.common.reports import tracing
 
 __all__ = ["REQUEST_ID", "note_id", "request_id_of", "with_id"]
 

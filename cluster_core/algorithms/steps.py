@@ -12,7 +12,7 @@ from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeAlias, TypeVar, cast
 
-from cluster_core.common.scheduler import give_way, lose_priority, scheduler
+from cluster_core.common.scheduling.scheduler import give_way, lose_priority, scheduler
 
 __all__ = ["STEP_ITEMS", "Steps", "array_work", "run_steps"]
 

@@ -1,4 +1,4 @@
-"""Compatibility level of the cluster (``common/levels.py``), and the edition that follows from it.
+"""Compatibility level of the cluster (``common/versioning/levels.py``), and its edition.
 
 The level is part of the member list. Until one is recorded, the cluster version implies it. The
 entry that raises the version therefore records the level that held before, and no server ever sees
@@ -18,9 +18,9 @@ from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.catalog.servers.members import Members
-from cluster_core.common import levels
 from cluster_core.common.types import NodeId
-from cluster_core.common.versions import COMPATIBILITY_LEVELS, require_version
+from cluster_core.common.versioning import levels
+from cluster_core.common.versioning.versions import COMPATIBILITY_LEVELS, require_version
 from cluster_core.errors import InvalidRequest, OutcomeUnknown, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Method

@@ -27,7 +27,7 @@ from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo, Databa
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.placements import Placements
-from cluster_core.common.deadlines import Ticker, within
+from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, name_of
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation

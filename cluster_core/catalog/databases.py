@@ -40,11 +40,11 @@ from cluster_core.catalog.database_table import (
 )
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.placements import Placements
-from cluster_core.common import versions
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import FIRST_PARTITION_GROUP, GroupId, NodeId, Timestamp
+from cluster_core.common.versioning import versions
 from cluster_core.errors import (
     AlreadyExists,
     InvalidRequest,

@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import Final
 
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common import versions
 from cluster_core.common.types import META_GROUP, NodeId
+from cluster_core.common.versioning import versions
 from cluster_core.errors import StorageDamaged
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.storage import keys

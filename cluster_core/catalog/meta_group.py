@@ -19,8 +19,8 @@ from collections.abc import Awaitable, Callable
 from copy import copy
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
 from cluster_core.replication.evaluation import Draft, Evaluation

@@ -41,7 +41,7 @@ from cluster_core.columns.tables.statistics import CacheStatistics, EdgeEnds
 from cluster_core.columns.tables.table import Table
 from cluster_core.columns.tables.value_index import ValueIndex
 from cluster_core.columns.tables.vector_column import VectorColumn
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, Partition, Timestamp
 from cluster_core.graph.model.records import record_labels, split_edge
 

@@ -500,8 +500,8 @@ class ClusterConfig:
     With read_your_writes they see their bookmarks, may miss other writes of the last 2 s, and
     usually need no other server."""
     memory_bytes_max: int | None = None
-    """The total of the memory budget (``common/memory.py``). With None, only the limits of its
-    shares apply."""
+    """The total of the memory budget (``common/resources/memory.py``). With None, only the limits
+    of its shares apply."""
     raft: RaftConfig = field(default_factory=RaftConfig)
     membership: MembershipConfig = field(default_factory=MembershipConfig)
     replication: ReplicationConfig = field(default_factory=ReplicationConfig)

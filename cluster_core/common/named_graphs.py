@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from cluster_core.common.memory import Reservation
+from cluster_core.common.resources.memory import Reservation
 
 __all__ = ["Addition", "Edit", "GraphCatalog", "GraphEntry", "Part"]
 

@@ -54,6 +54,8 @@ MODULES: Final[dict[str, str]] = {
     "app.routes": "app.gateway.routes",
     "app.schemas": "app.gateway.schemas",
     "app.transactions": "app.gateway.transactions",
+    "cluster_core.common.metrics": "cluster_core.common.reports.metrics",
+    "cluster_core.common.status": "cluster_core.common.reports.status",
     "cluster_core.config": "cluster_core.common.config",
     "cluster_core.coordinator.statements.delete_all": (
         "cluster_core.coordinator.statements.execution.delete_all"

@@ -24,8 +24,8 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from cluster_core.columns.files.data_file import CacheFailed, NoRoom
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.redaction import password_offset
 from cluster_core.cypher.binder.bound_tree import CallProcedure
 from cluster_core.cypher.binder.queries import bind_statement

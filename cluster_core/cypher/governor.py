@@ -2,7 +2,7 @@
 
 Each statement has a memory limit, but a hundred statements at that limit would exhaust the
 process. Beyond a small allowance, a statement therefore claims its memory from the server's budget
-(``common/memory.py``), and holds the claim until it ends.
+(``common/resources/memory.py``), and holds the claim until it ends.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.memory import Ceiling, MemoryBudget, Reservation
+from cluster_core.common.resources.memory import Ceiling, MemoryBudget, Reservation
 from cluster_core.errors import TooLarge
 
 __all__ = ["CLAIM_BYTES", "ResourceGovernor"]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final, Literal, NamedTuple
 
-from cluster_core.common.activity import SYSTEM_DATABASE
+from cluster_core.common.reports.activity import SYSTEM_DATABASE
 from cluster_core.common.security.principals import PRIVILEGES, Principal, Privilege
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.errors import Forbidden, PasswordChangeRequired

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
 import msgspec
 
-from cluster_core.common.memory import Reservation
+from cluster_core.common.resources.memory import Reservation
 from cluster_core.common.types import Timestamp
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor

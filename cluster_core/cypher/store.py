@@ -30,11 +30,11 @@ from cluster_core.columns.primitives.arrays import Spend
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
 from cluster_core.columns.tables.statistics import CacheStatistics
-from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
-from cluster_core.common.deployment import Deployment
 from cluster_core.common.named_graphs import GraphCatalog
-from cluster_core.common.statement_statistics import StatementStatistics
-from cluster_core.common.statement_usage import Usage
+from cluster_core.common.reports.activity import ClientInfo, RunningTransaction, Termination
+from cluster_core.common.reports.deployment import Deployment
+from cluster_core.common.reports.statement_statistics import StatementStatistics
+from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.change_log import ChangeLog
 from cluster_core.cypher.fragments import FragmentServers
@@ -126,7 +126,7 @@ class Index(NamedTuple):
     name: str = ""
     """A store reports :attr:`default_name` for one that was declared without a name."""
     state: str = "ready"
-    """As in :class:`~cluster_core.common.status.IndexStatus`."""
+    """As in :class:`~cluster_core.common.reports.status.IndexStatus`."""
     for_relationships: bool = False
     """``label`` is a relationship type."""
     population_percent: float = 100.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster_core.common.status import (
+from cluster_core.common.reports.status import (
     BackupJobStatus,
     PinStatus,
 )

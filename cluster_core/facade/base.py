@@ -7,11 +7,11 @@ from copy import copy
 from typing import Self
 
 from cluster_core.catalog.databases import DatabaseInfo
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import Engine
+from cluster_core.common.reports.activity import DATABASE
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.common.types import (
     GroupId,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING, Literal
 
 from cluster_core.catalog.databases import not_found
-from cluster_core.common.activity import (
+from cluster_core.common.reports.activity import (
     DATABASE,
     SYSTEM_DATABASE,
     ClientInfo,
@@ -14,8 +14,8 @@ from cluster_core.common.activity import (
     Termination,
     database_of_transaction,
 )
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.statement_statistics import StatementStatistics
+from cluster_core.common.reports.statement_statistics import StatementStatistics
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import (
     META_GROUP,
     Consistency,

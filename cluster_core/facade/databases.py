@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.catalog.databases import DatabaseInfo, not_found
-from cluster_core.common.activity import database_of_transaction
+from cluster_core.common.reports.activity import database_of_transaction
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.facade.base import FacadeBase
 from cluster_core.facade.data import DataApi

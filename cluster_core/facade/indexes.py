@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from cluster_core.common.status import (
+from cluster_core.common.reports.status import (
     IndexStatus,
 )
 from cluster_core.facade.base import FacadeBase

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.status import PartitionStatus
+from cluster_core.common.reports.status import PartitionStatus
 from cluster_core.common.types import Digest, NodeId, NodeName, group_of
 from cluster_core.facade.base import FacadeBase
 from cluster_core.server.health import (

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from cluster_core.catalog.databases import DEFAULT_NAME, PARTITIONS_MAX
-from cluster_core.common import levels
-from cluster_core.common.status import Obstacle, RestoreStatus
+from cluster_core.common.reports.status import Obstacle, RestoreStatus
 from cluster_core.common.types import Timestamp
+from cluster_core.common.versioning import levels
 from cluster_core.errors import NotFound
 from cluster_core.facade.base import FacadeBase, invalid_argument
 from cluster_core.jobs.backup.backups import ArchivePage

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.types import Consistency, Timestamp
 from cluster_core.errors import InvalidRequest, NotFound
 from cluster_core.facade.base import invalid_argument

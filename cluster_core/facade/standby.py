@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster_core.common.status import (
+from cluster_core.common.reports.status import (
     FollowStatus,
 )
 from cluster_core.facade.base import FacadeBase

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
-from cluster_core.common.metrics import DatabaseMetrics, ServerMetrics
-from cluster_core.common.status import (
+from cluster_core.common.reports.metrics import DatabaseMetrics, ServerMetrics
+from cluster_core.common.reports.status import (
     ClusterStatus,
     HealthStatus,
     ReadyStatus,

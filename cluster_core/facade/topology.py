@@ -10,12 +10,12 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.status import (
+from cluster_core.common.reports.status import (
     ListedMember,
     MembersStatus,
     RebalancingStatus,
 )
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import (
     VIRTUAL_NODES_MAX,
     ZONE_PATTERN,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.ports import HttpGet
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.errors import Unreachable
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.locations import RemoteFile, redirected

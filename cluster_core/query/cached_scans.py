@@ -31,9 +31,9 @@ from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.properties import LIST_TAGS, NULL, TEXT, UNCACHED
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import left_ms
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import left_ms
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, NodeId
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.records import VERTEX, record_entity

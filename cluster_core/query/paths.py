@@ -14,8 +14,8 @@ from typing import Final, NamedTuple, cast
 
 import msgspec
 
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import TimeSlice, in_chunks
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.model.cid import cid_text

@@ -13,7 +13,7 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Final, NamedTuple, cast
 
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, id_of
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.model.records import EDGE, VERTEX

@@ -37,10 +37,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.common.ports import Clock
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError

@@ -39,8 +39,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost

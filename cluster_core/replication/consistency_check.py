@@ -33,10 +33,10 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ReplicationConfig
-from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.ports import DATA, RAFT, Engine, Random, Scan
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.supervision import report_failure, spawn
+from cluster_core.common.scheduling.deadlines import Ticker, within
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.supervision import report_failure, spawn
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.errors import KotobaError, NoLeader, Refused, Unavailable
 from cluster_core.graph.model.events import EventType

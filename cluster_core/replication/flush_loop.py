@@ -27,10 +27,10 @@ from typing import Final
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import Durations
 from cluster_core.common.ports import RAFT, Batch, Engine, Random
-from cluster_core.common.supervision import is_crash, spawn
+from cluster_core.common.reports.metrics import Durations
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.supervision import is_crash, spawn
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import (
     KotobaError,

@@ -38,7 +38,7 @@ import msgspec
 
 from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.common.versions import LEVELS_IN_BEATS
+from cluster_core.common.versioning.versions import LEVELS_IN_BEATS
 from cluster_core.errors import ClockCeiling
 from cluster_core.replication.closed_timestamps import Announcement, ClosedTimestamps
 from cluster_core.replication.host import Heard, ReplicationHost

@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import Durations
 from cluster_core.common.ports import Engine, Random
-from cluster_core.common.supervision import spawn
+from cluster_core.common.reports.metrics import Durations
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.deadlines import Ticker
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId, ReplicaId
 from cluster_core.errors import KotobaError
 from cluster_core.raft.messages import Message, Vote

@@ -27,11 +27,11 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
 from cluster_core.common.ports import DATA, RAFT, Batch, Engine
-from cluster_core.common.scheduler import scheduler
-from cluster_core.common.supervision import report_failure
+from cluster_core.common.scheduling.deadlines import Ticker, within
+from cluster_core.common.scheduling.scheduler import scheduler
+from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.records import is_first_version, record_version

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final, Generic, Protocol, TypeVar
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader

@@ -15,10 +15,10 @@ from typing import Final
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.pacer import Pacer
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, Random
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
 from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.raft import Configuration

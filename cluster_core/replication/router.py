@@ -8,8 +8,8 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any, Final
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of, title_of
 from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.evaluation import Evaluation
@@ -77,7 +77,7 @@ class Router:
         self._reachable: Final = host.replicas if view_of is None else scope.replicas
         self.holds: Final = scope.holds
         self.cluster_version = cluster_version
-        """Returns the newest protocol that every member supports (``common/versions.py``)."""
+        """Returns the newest protocol of all members (``common/versioning/versions.py``)."""
         self._hints: dict[GroupId, NodeId] = {} if view_of is None else view_of._hints
         self.claims: dict[GroupId, NodeId] = {} if view_of is None else view_of.claims
         """The server that last claimed to lead each group. Unlike a hint, a claim survives a failed

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import EntityId
 
 __all__ = ["Expand", "ReadBatch", "Side", "meet"]

@@ -6,7 +6,7 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final
 
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, NodeId
 from cluster_core.scan.scatter_gather import (
     CHUNK,

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple, cast
 
 from msgspec import structs
 
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, EntityId, NodeId
-from cluster_core.common.versions import REPARTITIONING
+from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.records import EDGE, VERTEX

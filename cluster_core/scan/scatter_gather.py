@@ -15,8 +15,8 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.memory import SMALL_BYTES, MemoryBudget, Reservation
-from cluster_core.common.time_slice import TimeSlice, in_chunks
+from cluster_core.common.resources.memory import SMALL_BYTES, MemoryBudget, Reservation
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId
 from cluster_core.errors import InternalError
 from cluster_core.graph.indexes.unique import UniqueKey, lock_of

@@ -9,7 +9,7 @@ from struct import Struct
 from typing import Final
 
 from cluster_core.common.ports import DATA
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of, id_of
 from cluster_core.graph.evaluation.footprint import ReadScope
 from cluster_core.graph.model.records import (

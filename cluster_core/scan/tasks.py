@@ -12,7 +12,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds
+from cluster_core.common.scheduling.deadlines import Milliseconds
 from cluster_core.common.types import Digest, EntityId, Name, Partition, Timestamp
 from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.graph.model.records import EDGE, VERTEX

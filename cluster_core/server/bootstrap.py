@@ -16,8 +16,8 @@ from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import KnownMembers, MemberDirectory
 from cluster_core.catalog.servers.members import Members
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Transport
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeName
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, OutcomeUnknown, Refused, RetryError, Unreachable

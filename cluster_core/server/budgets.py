@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from cluster_core.columns.pool import CachePool
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.tenants import Slots
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.resources.tenants import Slots
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.search.workers import Workers

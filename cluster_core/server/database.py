@@ -20,17 +20,17 @@ from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
 from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.columns.files.folder import Folder
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.deployment import Deployment, Setting
 from cluster_core.common.hlc import HybridClock, rfc3339
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
 from cluster_core.common.ports import (
     Engine,
     HttpGet,
     Random,
 )
-from cluster_core.common.supervision import Supervisor, Work
-from cluster_core.common.tenants import Owner, Tenant, owned_by
+from cluster_core.common.reports.deployment import Deployment, Setting
+from cluster_core.common.reports.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.resources.tenants import Owner, Tenant, owned_by
+from cluster_core.common.scheduling.supervision import Supervisor, Work
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed

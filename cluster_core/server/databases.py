@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from cluster_core.catalog.databases import DatabaseInfo, Databases
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
 from cluster_core.replication.messaging.database_rpc import database_of

@@ -14,10 +14,10 @@ from typing import Final, NamedTuple, TypeVar
 
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Clock
 from cluster_core.common.release import VERSION
-from cluster_core.common.status import DamageStatus, IndexStatus
+from cluster_core.common.reports.status import DamageStatus, IndexStatus
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, group_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError

@@ -16,13 +16,11 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.databases import DatabaseInfo
-from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine, StorageState
 from cluster_core.common.release import VERSION
-from cluster_core.common.security.principals import UNRESTRICTED, Principal
-from cluster_core.common.status import (
+from cluster_core.common.reports.status import (
     ClusterStatus,
     DamageStatus,
     HealthStatus,
@@ -38,6 +36,7 @@ from cluster_core.common.status import (
     StorageStatus,
     TaskStatus,
 )
+from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.common.types import (
     META_GROUP,
     GroupId,
@@ -49,6 +48,7 @@ from cluster_core.common.types import (
     name_of,
     title_of,
 )
+from cluster_core.common.versioning import levels
 from cluster_core.errors import NotFound
 from cluster_core.replication.mode import ModeName
 from cluster_core.replication.replica import Replica

@@ -9,9 +9,9 @@ from math import inf
 from typing import Final
 
 from cluster_core.common.config import RaftConfig
-from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import Engine
-from cluster_core.common.supervision import report_failure
+from cluster_core.common.scheduling.deadlines import Ticker
+from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
 from cluster_core.jobs.standby.restart_fence import RestartFence

@@ -19,7 +19,7 @@ import logging
 from typing import Final
 
 from cluster_core.catalog.servers.members import Members
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.errors import KotobaError
 from cluster_core.replication.clock_skew import ClockSkewMonitor, VerifiedWallClock
 

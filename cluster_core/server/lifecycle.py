@@ -22,10 +22,7 @@ from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import EXCHANGE_MEMBERS, Endpoints
 from cluster_core.columns.files.folder import DiskFolder, Folder, MemoryFolder
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.data_format import format_of, raise_format
-from cluster_core.common.deployment import Setting
 from cluster_core.common.hlc import HybridClock, first_of_ms
-from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import (
     Clock,
     Engine,
@@ -37,9 +34,12 @@ from cluster_core.common.ports import (
     Transport,
     Volume,
 )
-from cluster_core.common.scheduler import scheduler
-from cluster_core.common.supervision import Supervisor, spawn
+from cluster_core.common.reports.deployment import Setting
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.scheduler import scheduler
+from cluster_core.common.scheduling.supervision import Supervisor, spawn
 from cluster_core.common.types import NodeId, NodeName, Timestamp, name_of
+from cluster_core.common.versioning.data_format import format_of, raise_format
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.errors import (

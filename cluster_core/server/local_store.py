@@ -6,11 +6,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import (
     Engine,
     Volume,
 )
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.storage import MemoryDisk, MemoryEngine
 from cluster_core.storage.scrub import Scrub
 from cluster_core.storage.volume import FolderVolume

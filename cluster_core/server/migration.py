@@ -44,16 +44,10 @@ import msgspec
 from rocksdict import AccessType, DBRecoveryMode, Options, Rdict, ReadOptions
 
 from cluster_core.catalog.servers.initial_placement import INITIAL_CLUSTER, partition_table
-from cluster_core.common import descriptors
-from cluster_core.common.data_format import (
-    FORMAT_AT_START,
-    FORMAT_VERSION,
-    declared_format,
-    has_data,
-)
 from cluster_core.common.durable_files import sync_path, write_atomically
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.resources import descriptors
 from cluster_core.common.types import (
     ID_BYTES,
     META_GROUP,
@@ -61,6 +55,12 @@ from cluster_core.common.types import (
     GroupId,
     Timestamp,
     id_of,
+)
+from cluster_core.common.versioning.data_format import (
+    FORMAT_AT_START,
+    FORMAT_VERSION,
+    declared_format,
+    has_data,
 )
 from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
 from cluster_core.errors import StorageFailed, StorageFull

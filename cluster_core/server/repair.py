@@ -28,11 +28,11 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.placements import Placements
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Transport, Volume
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.status import DamageStatus
+from cluster_core.common.reports.status import DamageStatus
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName, partition_of_group
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import (

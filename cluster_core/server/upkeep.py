@@ -22,8 +22,8 @@ from typing import Final, NamedTuple
 
 from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import Ticker
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import Ticker
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.coordinator.derived.version_source import is_large_partition
 from cluster_core.graph.indexes.definitions import IndexState

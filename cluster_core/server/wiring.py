@@ -25,10 +25,7 @@ from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.placements import Placements
 from cluster_core.columns.files.folder import Folder
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deployment import Setting
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import (
     Engine,
@@ -38,7 +35,10 @@ from cluster_core.common.ports import (
     Random,
     Transport,
 )
-from cluster_core.common.supervision import Supervisor
+from cluster_core.common.reports.deployment import Setting
+from cluster_core.common.reports.metrics import ColumnCacheMetrics, LockMetrics, SearchMetrics
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.supervision import Supervisor
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.read.staleness import StalenessBound

@@ -26,8 +26,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import Engine
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, Name, Timestamp
 from cluster_core.storage import keys
 from cluster_core.storage.dead_spans import DeadSpans

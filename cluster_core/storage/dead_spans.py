@@ -27,8 +27,8 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.hlc import COUNTER_BITS
-from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import DATA, Engine, Scan
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.storage import keys
 from cluster_core.storage.keys import ALL_VERSIONS, GROUP_BYTES, TIMESTAMP_MAX

@@ -34,8 +34,8 @@ from weakref import WeakSet
 
 from rocksdict import Cache, ColumnFamily, Rdict, RdictIter, ReadOptions, SstFileWriter, WriteBatch
 
-from cluster_core.common.data_format import begin_folder
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, StorageState
+from cluster_core.common.versioning.data_format import begin_folder
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
 from cluster_core.storage.compaction import LOOK_EVERY_S, IdleCompaction
 from cluster_core.storage.folder_lock import FolderLock

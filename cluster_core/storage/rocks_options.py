@@ -13,8 +13,8 @@ from rocksdict import (
     SliceTransform,
 )
 
-from cluster_core.common import descriptors
 from cluster_core.common.ports import DATA, GATHERED, RAFT
+from cluster_core.common.resources import descriptors
 from cluster_core.common.types import ID_BYTES
 
 __all__ = [

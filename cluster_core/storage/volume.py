@@ -13,8 +13,8 @@ from threading import Thread
 from typing import Final
 
 from cluster_core.common.durable_files import sync_path
-from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import RAFT, Engine
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed
 from cluster_core.storage import keys, sidecar
 from cluster_core.storage.folder_lock import FolderLock

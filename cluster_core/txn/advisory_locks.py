@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
+from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, left_ms
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock, wall_of
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.errors import Conflict, Outdated, RequestError
 from cluster_core.graph.evaluation.decompose_transaction import (

@@ -10,7 +10,7 @@ import asyncio
 from typing import Final
 
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduler import lose_priority
+from cluster_core.common.scheduling.scheduler import lose_priority
 
 __all__ = ["PAUSE_S", "PAUSE_S_MAX", "Backoff"]
 

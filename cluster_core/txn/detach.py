@@ -31,11 +31,11 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, give_way
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import (
     ID_BYTES,
     EntityId,

@@ -26,11 +26,11 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import part_way, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.pacer import paced_until
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.deadlines import part_way, within
+from cluster_core.common.scheduling.pacer import paced_until
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import (
     EntityId,
     group_of,
@@ -59,7 +59,7 @@ EDGES_MAX: Final = 5_000
 PACED_EDGES: Final = 1_000
 PACED_REST: Final = 2.0
 """While clients read, bundles have at most so many edges, and each is followed by a rest of so many
-times its duration (``common/pacer.py``).
+times its duration (``common/scheduling/pacer.py``).
 """
 
 FEW_EDGES: Final = 128

@@ -29,10 +29,10 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.supervision import report_failure
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import (
     EntityId,
     GroupId,

@@ -15,12 +15,12 @@ from enum import Enum, auto
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.pacer import EVALUATION_REST, paced_until
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.pacer import EVALUATION_REST, paced_until
+from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, give_way
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import (
     Conflict,

@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
-from cluster_core.common.scheduler import lose_priority
+from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, left_ms
+from cluster_core.common.scheduling.scheduler import lose_priority
 from cluster_core.common.types import Digest, GroupId, NodeId, group_of
 from cluster_core.errors import Conflict, KotobaError, Unavailable
 from cluster_core.graph.evaluation.key_ownership import is_dropped, owner_of

@@ -16,10 +16,15 @@ from typing import Final, NoReturn, TypeVar
 import msgspec
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.scheduler import LOCK_HOLDERS, give_way, lose_priority, scheduler
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import in_ms, within
+from cluster_core.common.scheduling.scheduler import (
+    LOCK_HOLDERS,
+    give_way,
+    lose_priority,
+    scheduler,
+)
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, NoLeader, RetryError
 from cluster_core.graph.evaluation.decompose_transaction import FetchedState, StateRequest, show

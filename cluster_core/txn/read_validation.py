@@ -28,7 +28,7 @@ from itertools import chain, count, islice
 from typing import Any, Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduler import LOCK_HOLDERS, give_way
+from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, give_way
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp, id_of
 from cluster_core.errors import Conflict, NoLeader, Outdated
 from cluster_core.graph.evaluation.conflict_causes import outdated_by

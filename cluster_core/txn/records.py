@@ -21,7 +21,7 @@ from typing import Annotated
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds
+from cluster_core.common.scheduling.deadlines import Milliseconds
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.graph.evaluation.parts import Answer, Part
 

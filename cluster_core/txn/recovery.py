@@ -27,9 +27,9 @@ from typing import Final, TypeVar
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.evaluation import Evaluation

@@ -20,9 +20,9 @@ import logging
 from collections.abc import Awaitable, Collection, Sequence
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.values import encode_message, message_decoder

@@ -27,8 +27,8 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
-from cluster_core.common.scheduler import LOCK_HOLDERS, give_way, lose_priority
+from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, left_ms, within
+from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, give_way, lose_priority
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import (
     Conflict,

@@ -14,9 +14,9 @@ from contextlib import aclosing
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.supervision import report_failure
+from cluster_core.common.scheduling.deadlines import Ticker, within
+from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import META_GROUP, GroupId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.replica import Replica

@@ -38,12 +38,12 @@ from collections.abc import Awaitable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import left_ms, part_way, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduler import lose_priority
+from cluster_core.common.scheduling.deadlines import left_ms, part_way, within
+from cluster_core.common.scheduling.scheduler import lose_priority
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.common.versions import SINGLE_PREPARE_RESPONSE
+from cluster_core.common.versioning.versions import SINGLE_PREPARE_RESPONSE
 from cluster_core.errors import (
     Conflict,
     KotobaError,

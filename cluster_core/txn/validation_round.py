@@ -25,8 +25,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import Expiry
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduling.deadlines import Expiry
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, KotobaError, NoLeader, error_from_fields
 from cluster_core.graph.evaluation.read_set import ReadSet

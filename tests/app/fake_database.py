@@ -13,14 +13,12 @@ import msgspec
 from cluster_core.catalog.access.api_keys import ANONYMOUS, ApiKey, Role
 from cluster_core.catalog.access.principals import UNRESTRICTED, key_principal
 from cluster_core.catalog.databases import DatabaseInfo, not_found
-from cluster_core.common.activity import RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics, Durations, ServerMetrics
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.security.principals import Principal
-from cluster_core.common.statement_statistics import StatementStatistics
-from cluster_core.common.status import (
+from cluster_core.common.reports.activity import RunningTransactions, Termination
+from cluster_core.common.reports.metrics import ColumnCacheMetrics, Durations, ServerMetrics
+from cluster_core.common.reports.statement_statistics import StatementStatistics
+from cluster_core.common.reports.status import (
     BackupJobStatus,
     BackupStatus,
     ClusterStatus,
@@ -43,6 +41,8 @@ from cluster_core.common.status import (
     StorageStatus,
     TaskStatus,
 )
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.security.principals import Principal
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.execution.delete_all import Cleared

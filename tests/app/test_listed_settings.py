@@ -8,7 +8,7 @@ from hashlib import sha256
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from kotoba_server.settings import NodeSettings
 from kotoba_server.settings.listing import listed_settings
 from tests.cluster_core.cypher.town import rows_of

@@ -13,7 +13,7 @@ from neo4j import AsyncGraphDatabase, Query
 from neo4j.exceptions import TransientError
 
 import kotoba_client
-from cluster_core.common.activity import RunningTransaction
+from cluster_core.common.reports.activity import RunningTransaction
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from tests.app.bolt.test_administration import PASSWORD, add_user, rows

@@ -12,7 +12,7 @@ from neo4j import AsyncGraphDatabase
 from neo4j.exceptions import AuthError, ClientError
 from websockets.asyncio.client import connect
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from kotoba_server.client_settings import SettingError
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.daemon.exposure import missing_defences

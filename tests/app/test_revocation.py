@@ -10,9 +10,9 @@ from dataclasses import replace
 import httpx
 import pytest
 
-from cluster_core.common import versions
 from cluster_core.common.config import ImportConfig
 from cluster_core.common.hlc import first_of_ms, format_timestamp
+from cluster_core.common.versioning import versions
 from kotoba_server.gateway.access import digest_of
 from kotoba_server.gateway.main import create_app
 from tests.app.asgi import Socket

@@ -25,9 +25,9 @@ import msgspec
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.types import partition_of
+from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.graph.evaluation.keyed_operations import MergeNode, NodeKey
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.events import Change, Resolved

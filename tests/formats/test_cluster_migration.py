@@ -13,8 +13,8 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.graph.requests.operations import OperationResult
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.log_store import LogStore

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.ports import DATA
+from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.replication.locking.intents import decode_intent
 from cluster_core.replication.locking.segments import is_segment
 from cluster_core.storage import RocksEngine, keys

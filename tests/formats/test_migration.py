@@ -15,8 +15,8 @@ from contextlib import closing, suppress
 
 import pytest
 
-from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
 from cluster_core.errors import IdempotencyKeyReused, StorageFailed
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode

@@ -18,9 +18,9 @@ from cluster_core.catalog.servers.cluster_version import PREPARE
 from cluster_core.cluster import KotobaCluster
 from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.shard import ForeignKeys
-from cluster_core.common import levels
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, id_of, partition_of
+from cluster_core.common.versioning import levels
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.coordinator.derived import sharding
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient

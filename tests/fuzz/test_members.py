@@ -17,7 +17,7 @@ import pytest
 
 from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.cypher import engine

@@ -10,7 +10,7 @@ import pytest
 from neo4j import GraphDatabase
 
 from benchmarks.neo4j_server import QUICK_START, Neo4jMissing, neo4j_server
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.search.text import ANALYZERS, TextStructure, escape_query
 from cluster_core.search.text.stemmers import unaccented
 from tests.cluster_core.search.test_text_queries import FOUND, FUZZY_SCORES, NAMES

@@ -7,7 +7,7 @@ import random
 import httpx
 import pytest
 
-from cluster_core.common.data_format import FORMAT_VERSION, declared_format
+from cluster_core.common.versioning.data_format import FORMAT_VERSION, declared_format
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, typed_in
 from tests.waiting import eventually

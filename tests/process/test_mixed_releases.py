@@ -16,8 +16,8 @@ import neo4j
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster_core.common.data_format import FORMAT_VERSION
 from cluster_core.common.release import VERSION
+from cluster_core.common.versioning.data_format import FORMAT_VERSION
 from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 from tests.documents import ROOT

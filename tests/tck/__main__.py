@@ -24,8 +24,8 @@ from unittest.mock import patch
 from pytest import MonkeyPatch  # noqa: PT013
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.config import ClusterConfig, StorageConfig
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher import engine
 from cluster_core.search.workers import SearchRuntime

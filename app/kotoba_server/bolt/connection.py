@@ -18,8 +18,8 @@ from collections import deque
 from contextlib import suppress
 from typing import Any, Final
 
-from cluster_core.common import scheduler
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling import scheduler
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
 from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler

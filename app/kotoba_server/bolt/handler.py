@@ -13,10 +13,10 @@ from secrets import randbits
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
-from cluster_core.common.cancellation import CancelScope
-from cluster_core.common.memory import preempted
-from cluster_core.common.tenants import OWNER, Owner, Tenant
+from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE, ClientInfo
+from cluster_core.common.resources.memory import preempted
+from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
+from cluster_core.common.scheduling.cancellation import CancelScope
 from cluster_core.cypher.errors import RUNTIME, CypherError
 from cluster_core.errors import KotobaError, Terminated
 from kotoba_server.bolt import messages

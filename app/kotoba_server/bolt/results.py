@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from cluster_core.common.activity import DATABASE
-from cluster_core.common.memory import Reservation
-from cluster_core.common.tenants import Owner
+from cluster_core.common.reports.activity import DATABASE
+from cluster_core.common.resources.memory import Reservation
+from cluster_core.common.resources.tenants import Owner
 from kotoba_server.bolt.framing import CHUNK_BYTES_MAX, chunked
 from kotoba_server.bolt.messages import RECORD_HEAD
 from kotoba_server.bolt.packstream import list_head, pack_scalars

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from cluster_core.catalog.databases import DatabaseNotFound
-from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
+from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.common.security.principals import Principal
 from kotoba_server.gateway.ports import Database
 

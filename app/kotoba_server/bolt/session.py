@@ -21,8 +21,8 @@ from enum import IntEnum, auto
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.memory import MemoryBudget, Reservation
-from cluster_core.common.tenants import Owner, Tenant
+from cluster_core.common.resources.memory import MemoryBudget, Reservation
+from cluster_core.common.resources.tenants import Owner, Tenant
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.bolt.messages import (

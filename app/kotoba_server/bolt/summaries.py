@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.deployment import COMPATIBLE_VERSION
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.release import VERSION
+from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
 from cluster_core.common.types import Timestamp
 from cluster_core.cypher.notifications import Notification, gql_status_of
 from cluster_core.errors import InvalidRequest

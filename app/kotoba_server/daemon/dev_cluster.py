@@ -28,7 +28,7 @@ from types import TracebackType
 from typing import Final, Literal
 
 import cluster_core
-from cluster_core.common.data_format import check_folder
+from cluster_core.common.versioning.data_format import check_folder
 from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, KotobaError, Request, Unreachable
 from kotoba_server.private_files import close_to_others

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 
 if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster

@@ -11,7 +11,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 
-from cluster_core.common.data_format import has_data
+from cluster_core.common.versioning.data_format import has_data
 from kotoba_server.settings import NodeSettings, SettingError, load_settings, parse_address
 
 __all__ = ["check_folders", "nodes_of"]

@@ -27,7 +27,7 @@ def limit_arenas() -> None:
 
 
 class ProcessMemory:
-    """A :class:`~cluster_core.common.memory.Process`. It needs Linux, and glibc to trim."""
+    """A ``Process`` of ``common/resources/memory.py``. It needs Linux, and glibc to trim."""
 
     def __init__(self, statm: Path = Path("/proc/self/statm")) -> None:
         self._statm = statm

@@ -21,7 +21,7 @@ from typing import Final
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, ImportConfig
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.errors import CannotListen
 from cluster_core.topology.membership import bootstrap
 from kotoba_server.bolt.connection import BoltConnection

@@ -15,10 +15,10 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from cluster_core.common.data_format import check_folder
-from cluster_core.common.descriptors import raise_limit
 from cluster_core.common.release import VERSION
-from cluster_core.common.supervision import Supervisor, spawn
+from cluster_core.common.resources.descriptors import raise_limit
+from cluster_core.common.scheduling.supervision import Supervisor, spawn
+from cluster_core.common.versioning.data_format import check_folder
 from cluster_core.errors import CannotListen, KotobaError, StorageDamaged, StorageFailed
 from cluster_core.server.migration import migrate, needs_migration
 from kotoba_server.command_errors import CommandFailed

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from msgspec.structs import replace
 from starlette.types import Receive, Scope
 
-from cluster_core.common.activity import database_of_transaction
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.reports.activity import database_of_transaction
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import ReadOnly
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeEdge, MergeNode

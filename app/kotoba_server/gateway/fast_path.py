@@ -17,8 +17,8 @@ from typing import Final
 from opentelemetry import propagate, trace
 from starlette.types import Message, Receive, Scope, Send
 
-from cluster_core.common.memory import SMALL_BYTES
-from cluster_core.common.tracing import TRACER, is_traced
+from cluster_core.common.reports.tracing import TRACER, is_traced
+from cluster_core.common.resources.memory import SMALL_BYTES
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.metrics import Metrics

@@ -23,11 +23,11 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Match, Mount
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from cluster_core.common import scheduler
 from cluster_core.common.release import VERSION
-from cluster_core.common.tenants import OWNER, Owner, Tenant
-from cluster_core.common.time_slice import TimeSlice
-from cluster_core.common.tracing import is_traced
+from cluster_core.common.reports.tracing import is_traced
+from cluster_core.common.resources.tenants import OWNER, Owner, Tenant
+from cluster_core.common.scheduling import scheduler
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import KotobaError, NotFound
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access import OPEN, ROLES, Access, database_of, identity_of

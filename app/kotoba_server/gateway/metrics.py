@@ -22,7 +22,7 @@ from prometheus_client.core import (
     Metric,
 )
 
-from cluster_core.common.metrics import (
+from cluster_core.common.reports.metrics import (
     BUCKETS_S,
     ColumnCacheMetrics,
     DatabaseMetrics,
@@ -32,7 +32,7 @@ from cluster_core.common.metrics import (
     SearchMetrics,
     ServerMetrics,
 )
-from cluster_core.common.status import (
+from cluster_core.common.reports.status import (
     BackupJobStatus,
     ClusterStatus,
     DamageState,

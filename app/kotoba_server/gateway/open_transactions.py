@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Privilege
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.gateway.access.admission import require_still

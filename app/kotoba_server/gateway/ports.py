@@ -7,13 +7,11 @@ from typing import TYPE_CHECKING, Literal, Protocol, Self
 
 from cluster_core.catalog.access.api_keys import ApiKey, Role
 from cluster_core.catalog.databases import DatabaseInfo
-from cluster_core.common.activity import ClientInfo, RunningTransactions, Termination
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ServerMetrics
-from cluster_core.common.security.principals import Principal
-from cluster_core.common.statement_statistics import StatementStatistics
-from cluster_core.common.status import (
+from cluster_core.common.reports.activity import ClientInfo, RunningTransactions, Termination
+from cluster_core.common.reports.metrics import ServerMetrics
+from cluster_core.common.reports.statement_statistics import StatementStatistics
+from cluster_core.common.reports.status import (
     BackupJobStatus,
     ClusterStatus,
     FollowStatus,
@@ -28,6 +26,8 @@ from cluster_core.common.status import (
     RebalancingStatus,
     RestoreStatus,
 )
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.security.principals import Principal
 from cluster_core.common.types import Consistency, Digest, NodeId, NodeName, Timestamp
 from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.execution.delete_all import Cleared

@@ -18,8 +18,8 @@ from typing import Any, Final
 
 import uvicorn
 
-from cluster_core.common import descriptors
-from cluster_core.common.supervision import Supervisor, spawn
+from cluster_core.common.resources import descriptors
+from cluster_core.common.scheduling.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen
 from kotoba_server.http.connections import (
     HEAD_S_MAX,

@@ -30,7 +30,7 @@ import httpx
 import msgspec
 
 from cluster_core.common.ports import Hello, Peer, Random, Receiver
-from cluster_core.common.supervision import Supervisor, report_failure
+from cluster_core.common.scheduling.supervision import Supervisor, report_failure
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Refused, TooLarge, Unavailable, Unreachable

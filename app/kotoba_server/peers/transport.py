@@ -28,10 +28,10 @@ from typing import Final
 
 import httpx
 
-from cluster_core.common import descriptors
 from cluster_core.common.config import RaftConfig
 from cluster_core.common.ports import Hello, Peer, Random, Receiver
-from cluster_core.common.supervision import Supervisor
+from cluster_core.common.resources import descriptors
+from cluster_core.common.scheduling.supervision import Supervisor
 from cluster_core.common.types import NodeId, NodeName, name_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import (

@@ -9,7 +9,7 @@ from typing import Final, Literal, get_args, get_origin
 from pydantic import SecretStr, ValidationError
 from pydantic.fields import FieldInfo
 
-from cluster_core.common.deployment import Setting
+from cluster_core.common.reports.deployment import Setting
 from kotoba_server.settings.core import description_of
 from kotoba_server.settings.model import NodeSettings
 

@@ -27,10 +27,10 @@ from cluster_core.catalog import journal
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Credentials
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common import versions
 from cluster_core.common.config import KeyConfig
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
+from cluster_core.common.versioning import versions
 from cluster_core.errors import InvalidRequest, KotobaError, ReadOnly, TooLarge, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Codec, Method

@@ -38,8 +38,8 @@ from cluster_core.catalog.credentials import (
     User,
     UserRole,
 )
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.ports import Random
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.passwords import (
     SALT_BYTES,
     USER_NAME_PATTERN,

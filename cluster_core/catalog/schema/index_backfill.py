@@ -44,12 +44,12 @@ from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.catalog.schema.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.deadlines import Ticker
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId
-from cluster_core.common.versions import TWO_STEP_DROPS
+from cluster_core.common.versioning.versions import TWO_STEP_DROPS
 from cluster_core.errors import KotobaError
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,

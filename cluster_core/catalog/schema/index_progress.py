@@ -14,12 +14,12 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 from cluster_core.catalog.schema.duplicates import Duplicate, stored_duplicates
-from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.status import IndexStatus
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.reports.status import IndexStatus
+from cluster_core.common.scheduling.deadlines import left_ms, within
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
-from cluster_core.common.versions import MANY_INDEXES
+from cluster_core.common.versioning.versions import MANY_INDEXES
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
     IndexState,

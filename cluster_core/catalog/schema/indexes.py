@@ -21,11 +21,11 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.schema.index_cache import IndexCache
 from cluster_core.catalog.schema.index_progress import ASKED_MAX, IndexProgress
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.status import IndexStatus
+from cluster_core.common.reports.status import IndexStatus
+from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.types import META_GROUP, NodeId, Timestamp
-from cluster_core.common.versions import (
+from cluster_core.common.versioning.versions import (
     BULK_KEY_CLAIMS,
     FILTERED_VECTORS,
     INDEX_KINDS,

@@ -24,10 +24,10 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import Digest, EntityId, NodeId, Partition, Timestamp, group_of
 from cluster_core.errors import Unavailable
 from cluster_core.graph.evaluation.parts import LockKind

@@ -23,11 +23,11 @@ from cluster_core.catalog.schema.duplicates import (
     encode_duplicates,
 )
 from cluster_core.catalog.schema.index_cache import IndexCache
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.pacer import EVALUATION_REST, Pacer
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.pacer import EVALUATION_REST, Pacer
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, NoLeader, Overloaded
 from cluster_core.graph.evaluation.parts import LockKind

@@ -17,11 +17,11 @@ from typing import Final, NamedTuple
 from cluster_core.catalog.schema.duplicates import DUPLICATES_MAX, Duplicate
 from cluster_core.catalog.schema.key_claims import ClaimBatch, KeyClaims
 from cluster_core.catalog.schema.partition_indexes import Cursor, PartitionIndexes
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import (
     Digest,
     EntityId,

@@ -26,8 +26,8 @@ from typing import Final
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.catalog.servers.members import Members
-from cluster_core.common.deadlines import Ticker, within
-from cluster_core.common.status import UpgradeStatus
+from cluster_core.common.reports.status import UpgradeStatus
+from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method

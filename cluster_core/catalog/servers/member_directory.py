@@ -29,7 +29,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import Hello, Peer, Protocols, Random, Transport
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import Address, NodeId, NodeName, ReplicaId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Refused, Unavailable

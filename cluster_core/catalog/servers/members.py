@@ -16,7 +16,7 @@ import msgspec
 from cluster_core.catalog import journal
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.member_directory import MemberDirectory
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
 from cluster_core.replication.evaluation import Draft, Evaluation

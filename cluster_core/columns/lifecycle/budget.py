@@ -16,8 +16,8 @@ from weakref import WeakSet
 from cluster_core.columns.files.data_file import NoRoom
 from cluster_core.columns.generation import Generation
 from cluster_core.columns.pool import CachePool
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.errors import Overloaded
 
 __all__ = ["CacheBudget"]

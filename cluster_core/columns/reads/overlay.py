@@ -35,7 +35,7 @@ from cluster_core.columns.reads.view import Gathered, GraphView, values_in
 from cluster_core.columns.tables.properties import STRING, STRING_CHARACTERS_MAX, UNDECODED
 from cluster_core.columns.tables.table import Table
 from cluster_core.columns.tables.value_index import ValueIndex
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, Partition
 from cluster_core.graph.model.entities import Vertex
 

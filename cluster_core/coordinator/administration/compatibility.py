@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.common import levels
+from cluster_core.common.versioning import levels
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.errors import InvalidRequest

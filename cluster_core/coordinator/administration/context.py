@@ -9,7 +9,7 @@ from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.databases import Databases
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 
 __all__ = ["Catalog", "Request", "Row"]
 

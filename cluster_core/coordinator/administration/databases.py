@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from cluster_core.catalog.database_table import DatabaseInfo, valid_name
 from cluster_core.catalog.databases import PARTITIONS_MAX, DatabaseExists, DatabaseNotFound
-from cluster_core.common.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.common.hlc import wall_of
+from cluster_core.common.reports.activity import DATABASE, SYSTEM_DATABASE
 from cluster_core.coordinator.administration.context import Request, Row
 from cluster_core.cypher.errors import type_error
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound

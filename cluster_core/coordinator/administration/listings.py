@@ -27,7 +27,7 @@ from cluster_core.catalog.credentials import (
     Credentials,
     Role,
 )
-from cluster_core.common.activity import DATABASE
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.principals import PRIVILEGES, UNRESTRICTED, Principal, Privilege
 from cluster_core.coordinator.administration.compatibility import edition
 from cluster_core.coordinator.administration.context import Request, Row

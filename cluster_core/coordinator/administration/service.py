@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.coordinator.administration.commands import execute
 from cluster_core.coordinator.administration.context import Catalog, Request, Row
 from cluster_core.coordinator.administration.listings import LISTINGS

@@ -33,12 +33,12 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock, format_timestamp
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.supervision import spawn
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
 from cluster_core.coordinator.changefeed.sources import Sources

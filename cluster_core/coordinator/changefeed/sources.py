@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import format_timestamp
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import HistoryCollected, HistoryLost, KotobaError, NoLeader
 from cluster_core.replication.closed_timestamps import ClosedTimestamps

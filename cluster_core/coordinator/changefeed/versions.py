@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.errors import NoLeader

@@ -13,7 +13,7 @@ from cluster_core.columns.generation import Generation, Version
 from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import TAIL_ROW_BYTES
-from cluster_core.common.time_slice import TimeSlice, in_slices
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import NodeId, Partition
 from cluster_core.coordinator.derived.version_arrays import versions_in
 from cluster_core.coordinator.derived.version_source import (

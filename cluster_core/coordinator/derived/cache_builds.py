@@ -18,10 +18,10 @@ from cluster_core.columns.lifecycle.builder import Builder
 from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Shard
-from cluster_core.common.metrics import ColumnCacheMetrics
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.scheduler import give_way, scheduler
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
+from cluster_core.common.scheduling.scheduler import give_way, scheduler
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.cache_advance import SLICE_US, Advancer, Current, Superseded
 from cluster_core.coordinator.derived.sharding import Sharding

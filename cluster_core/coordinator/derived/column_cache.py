@@ -32,12 +32,12 @@ from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.columns.pool import CachePool
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import within
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.common.scheduler import Request, give_way, lose_priority
-from cluster_core.common.supervision import spawn
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import Request, give_way, lose_priority
+from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition
 from cluster_core.coordinator.derived.backlog import Backlog
 from cluster_core.coordinator.derived.cache_advance import SLICE_US, Advancer, Current, Superseded

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds
+from cluster_core.common.scheduling.deadlines import Milliseconds
 from cluster_core.common.types import ID_BYTES, Partition
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.scan.host import ReadPoint

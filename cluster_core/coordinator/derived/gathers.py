@@ -25,9 +25,9 @@ from cluster_core.columns.reads.view import GraphView, values_in
 from cluster_core.columns.shard import ForeignKeys, Traffic
 from cluster_core.columns.tables.properties import LIST_TAGS, NULL, TEXT, UNCACHED, brief
 from cluster_core.columns.tables.table import Table, as_ids
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.metrics import ColumnCacheMetrics
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import NodeId, Partition
 from cluster_core.coordinator.derived.gather_protocol import GATHER, GatherRequest, GatherResponse
 from cluster_core.coordinator.derived.sharding import Sharding

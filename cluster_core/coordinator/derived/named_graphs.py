@@ -20,13 +20,13 @@ import msgspec
 
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import within
-from cluster_core.common.memory import SETTING, MemoryBudget
 from cluster_core.common.named_graphs import Edit, GraphEntry, Part
 from cluster_core.common.ports import Random
-from cluster_core.common.tenants import OWNER, Owner, Tenant, fits_reserve, owned_by
+from cluster_core.common.resources.memory import SETTING, MemoryBudget
+from cluster_core.common.resources.tenants import OWNER, Owner, Tenant, fits_reserve, owned_by
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versions import NAMED_GRAPHS, require_version
+from cluster_core.common.versioning.versions import NAMED_GRAPHS, require_version
 from cluster_core.errors import KotobaError, NotFound, TooLarge, Unavailable
 from cluster_core.replication.messaging.methods import EMPTY, RAW, Method
 from cluster_core.replication.router import Router, confirm

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final, Generic, TypeVar
 
 from cluster_core.common.types import NodeId, Partition, group_of
-from cluster_core.common.versions import SHARDED_READS
+from cluster_core.common.versioning.versions import SHARDED_READS
 from cluster_core.coordinator.derived.hedging import Hedges, Progress
 from cluster_core.errors import OutcomeUnknown, RetryError, Unavailable
 from cluster_core.replication.router import Router

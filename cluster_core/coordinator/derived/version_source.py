@@ -16,10 +16,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds, in_ms
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import (
     FIRST_PARTITION_GROUP,
     ID_BYTES,

@@ -12,8 +12,8 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock, wall_of
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.replication.messaging.methods import EMPTY, Method
 from cluster_core.replication.messaging.rpc import Rpc

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from cluster_core.common.deadlines import Expiry
+from cluster_core.common.scheduling.deadlines import Expiry
 from cluster_core.common.types import Digest, Timestamp, id_of
 from cluster_core.coordinator.read.read_index import ReadIndex, ReadIndexBatcher
 from cluster_core.graph.model.entities import Entity

@@ -16,7 +16,7 @@ from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.catalog.schema.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
-from cluster_core.common.tenants import OWNER, Slots
+from cluster_core.common.resources.tenants import OWNER, Slots
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
 from cluster_core.coordinator.read.follower_reads import FollowerReads, Freshness
 from cluster_core.coordinator.read.point_reads import ReadCallback

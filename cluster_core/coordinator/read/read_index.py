@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Leader
 from cluster_core.replication.quorum_rounds import QuorumRounds, Round

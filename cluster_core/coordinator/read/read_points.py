@@ -15,10 +15,10 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
 from cluster_core.common.hlc import HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import lose_priority
+from cluster_core.common.scheduling.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
+from cluster_core.common.scheduling.scheduler import lose_priority
 from cluster_core.common.types import (
     FIRST_PARTITION_GROUP,
     Digest,

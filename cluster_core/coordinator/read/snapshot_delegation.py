@@ -23,9 +23,9 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.common.versions import DELEGATED_SNAPSHOTS
+from cluster_core.common.versioning.versions import DELEGATED_SNAPSHOTS
 from cluster_core.coordinator.read.snapshot_runner import PATIENCE_S, Outcome
 from cluster_core.replication.router import Router
 from cluster_core.scan.host import ReadPoint

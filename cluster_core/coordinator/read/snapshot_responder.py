@@ -33,7 +33,7 @@ class RoundRequest(msgspec.Struct, array_like=True, frozen=True):
     hold_ms: int
     known: int
     is_for_clients: bool = False
-    """False for background readers, which do not slow bulk work (``common/pacer.py``)."""
+    """False for background readers, which slow no bulk work (``common/scheduling/pacer.py``)."""
 
 
 class RoundResponse(msgspec.Struct, array_like=True, frozen=True):

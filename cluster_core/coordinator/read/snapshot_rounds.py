@@ -66,10 +66,10 @@ import asyncio
 import math
 from typing import Final, NamedTuple
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.scheduler import REQUEST
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import REQUEST
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_delegation import Delegator, RemoteReaders
 from cluster_core.coordinator.read.snapshot_responder import SnapshotResponder

@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock, first_of_ms
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import FIRST_PARTITION_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.coordinator.read.snapshot_responder import (
     YES,

@@ -19,7 +19,7 @@ import msgspec
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Random
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.vertex_placement import StickyPlacement
 from cluster_core.errors import KotobaError, TooLarge

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.assembly import Assembler, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import (

@@ -14,8 +14,8 @@ from typing import Any, Final
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms, within
-from cluster_core.common.large_heaps import free_gradually
+from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, left_ms, within
+from cluster_core.common.scheduling.large_heaps import free_gradually
 from cluster_core.common.types import GroupId, NodeId, group_of
 from cluster_core.coordinator.write.paged_items import PagedItems
 from cluster_core.errors import (

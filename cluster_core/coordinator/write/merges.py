@@ -16,10 +16,10 @@ from typing import Any, Final
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.catalog.schema.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import left_ms, within
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.deadlines import left_ms, within
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN, Found
 from cluster_core.coordinator.write.delivery import Delivery, Outcome

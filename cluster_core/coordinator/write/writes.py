@@ -15,7 +15,7 @@ import msgspec
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Random
-from cluster_core.common.tenants import OWNER, Slots, Tenant
+from cluster_core.common.resources.tenants import OWNER, Slots, Tenant
 from cluster_core.common.types import NodeId, group_of, name_of
 from cluster_core.coordinator.write.assembly import Assembler
 from cluster_core.coordinator.write.batches import Batches

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from cluster_core.common.activity import SYSTEM_DATABASE
+from cluster_core.common.reports.activity import SYSTEM_DATABASE
 from cluster_core.common.security.principals import UNRESTRICTED, Principal
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import FunctionContext

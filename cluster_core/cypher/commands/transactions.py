@@ -6,7 +6,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Final
 
-from cluster_core.common.activity import RunningTransaction
+from cluster_core.common.reports.activity import RunningTransaction
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures import Procedure, Records
 from cluster_core.cypher.store import Services

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Protocol, TypeVar
 
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.ports import Random
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.types import Digest
 from cluster_core.cypher.coercion import coerced
 from cluster_core.cypher.errors import CypherError, type_error

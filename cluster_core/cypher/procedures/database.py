@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from cluster_core.common.deployment import COMPATIBLE_VERSION
 from cluster_core.common.release import VERSION
+from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
 from cluster_core.cypher.errors import ProcedureCallFailed
 from cluster_core.cypher.procedures.census import Census, census_of
 from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in

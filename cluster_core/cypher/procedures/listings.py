@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from cluster_core.common.deployment import Setting
+from cluster_core.common.reports.deployment import Setting
 from cluster_core.cypher.functions import FUNCTIONS, Signature
 from cluster_core.cypher.functions.descriptions import described
 from cluster_core.cypher.procedures.arguments import strings

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.columns.primitives.arrays import Spend
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.cypher.comparison import equal, less_or_equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.values import Datum, Element, Path

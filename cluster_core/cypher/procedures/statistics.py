@@ -6,7 +6,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Final
 
-from cluster_core.common.statement_statistics import StatementSummary
+from cluster_core.common.reports.statement_statistics import StatementSummary
 from cluster_core.cypher.procedures.signatures import Procedure, Records
 from cluster_core.cypher.store import Services
 from cluster_core.cypher.values import Datum, Kind

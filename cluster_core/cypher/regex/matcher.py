@@ -17,7 +17,7 @@ from time import thread_time
 from typing import Any, Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduler import lose_priority
+from cluster_core.common.scheduling.scheduler import lose_priority
 from cluster_core.cypher.regex.jobs import Job
 from cluster_core.cypher.regex.linear import Linear
 from cluster_core.cypher.regex.worker import Worker

@@ -17,8 +17,8 @@ from cluster_core.columns.primitives.arrays import VECTOR_ROWS
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.memory import Reservation
-from cluster_core.common.scheduler import Scheduler, give_way, scheduler
+from cluster_core.common.resources.memory import Reservation
+from cluster_core.common.scheduling.scheduler import Scheduler, give_way, scheduler
 from cluster_core.cypher.comparison import equivalence_key
 from cluster_core.cypher.fragments import FragmentAnswer, Piece
 from cluster_core.cypher.functions import FunctionContext

@@ -24,7 +24,7 @@ from typing import ClassVar, Final, NamedTuple, Protocol, TypeAlias, TypeVar
 import numpy as np
 
 from cluster_core.columns.primitives.arrays import VECTOR_ROWS, Array
-from cluster_core.common.large_heaps import finish_later
+from cluster_core.common.scheduling.large_heaps import finish_later
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (

@@ -9,7 +9,7 @@ from __future__ import annotations
 from itertools import chain
 from typing import Final
 
-from cluster_core.common.memory import Reservation
+from cluster_core.common.resources.memory import Reservation
 from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
     WITH_ELEMENTS,

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from cluster_core.common.versions import CONSTRAINTS, INDEX_KINDS, SEARCH_INDEXES
+from cluster_core.common.versioning.versions import CONSTRAINTS, INDEX_KINDS, SEARCH_INDEXES
 
 __all__ = ["KINDS", "IndexKind", "kind_named"]
 

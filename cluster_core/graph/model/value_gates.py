@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.versions import NON_FINITE_FLOATS, POINTS, require_version
+from cluster_core.common.versioning.versions import NON_FINITE_FLOATS, POINTS, require_version
 from cluster_core.graph.model.blocks import decode_block, may_hold_gated_value
 from cluster_core.graph.model.non_finite import has_non_finite
 from cluster_core.graph.model.spatial import Point

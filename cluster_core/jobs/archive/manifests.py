@@ -24,9 +24,9 @@ from msgspec.structs import astuple, replace
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, User
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.journal import CredentialsChanged, LevelRaised
-from cluster_core.common import levels
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
 from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.versioning import levels
 from cluster_core.errors import BackupDamaged, InvalidRequest
 from cluster_core.graph.indexes.definitions import SearchSchema
 from cluster_core.graph.indexes.kinds import kind_named

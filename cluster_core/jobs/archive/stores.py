@@ -23,7 +23,7 @@ from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import LocalStore, ObjectStore, from_url
 
 from cluster_core.common.durable_files import sync_path
-from cluster_core.common.supervision import is_crash
+from cluster_core.common.scheduling.supervision import is_crash
 from cluster_core.errors import BackupDamaged, TargetFailed
 from cluster_core.jobs.archive.store_settings import (
     PREFIXES,

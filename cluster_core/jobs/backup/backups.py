@@ -13,13 +13,13 @@ from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock, format_timestamp, rfc3339, wall_of
 from cluster_core.common.ports import Engine
-from cluster_core.common.status import BackupJobStatus, BackupStatus
-from cluster_core.common.supervision import report_failure
+from cluster_core.common.reports.status import BackupJobStatus, BackupStatus
+from cluster_core.common.scheduling.deadlines import Ticker
+from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.common.versions import DATABASES, require_version
+from cluster_core.common.versioning.versions import DATABASES, require_version
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,

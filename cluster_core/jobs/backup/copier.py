@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.errors import (
     BackupDamaged,

@@ -25,11 +25,11 @@ from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock, format_timestamp, rfc3339, wall_of
-from cluster_core.common.status import PinStatus
+from cluster_core.common.reports.status import PinStatus
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
-from cluster_core.common.versions import CATALOG_JOURNAL
+from cluster_core.common.versioning.versions import CATALOG_JOURNAL
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,

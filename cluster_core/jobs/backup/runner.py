@@ -22,9 +22,9 @@ from typing import Final, TypeVar
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.databases import Databases
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.supervision import is_crash, report_failure
+from cluster_core.common.scheduling.deadlines import in_ms, within
+from cluster_core.common.scheduling.supervision import is_crash, report_failure
 from cluster_core.common.types import Timestamp, name_of
 from cluster_core.errors import (
     BackupDamaged,

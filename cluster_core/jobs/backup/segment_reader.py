@@ -18,10 +18,10 @@ from msgspec.structs import replace
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.catalog.databases import Databases
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import TIMESTAMP_MAX
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import Digest, GroupId, NodeId, Partition, name_of
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from cluster_core.common.scheduler import give_way, lose_priority
+from cluster_core.common.scheduling.scheduler import give_way, lose_priority
 
 __all__ = ["SHARE_MIN", "Share", "Throttle"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets

@@ -24,8 +24,8 @@ from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
 from cluster_core.catalog.schema.indexes import declare_in, drop_in
-from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.types import Digest
 from cluster_core.errors import (
     AlreadyExists,

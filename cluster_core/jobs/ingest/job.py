@@ -22,10 +22,10 @@ import msgspec
 
 from cluster_core.catalog.credentials import NO_ACCOUNTS, PUBLIC, Accounts, ApiKey
 from cluster_core.catalog.database_table import DatabaseId
-from cluster_core.common import levels
 from cluster_core.common.hlc import format_timestamp, rfc3339
-from cluster_core.common.status import RestoreNote, RestoreState, RestoreStatus
+from cluster_core.common.reports.status import RestoreNote, RestoreState, RestoreStatus
 from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.versioning import levels
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.jobs.archive.rows import added
 from cluster_core.replication.evaluation import Evaluation

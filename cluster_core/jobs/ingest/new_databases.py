@@ -22,8 +22,8 @@ from msgspec.structs import replace
 from cluster_core.catalog.database_table import DatabaseId, valid_name
 from cluster_core.catalog.databases import PARTITIONS_MAX, Databases
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import left_ms, within
-from cluster_core.common.status import RestoreStatus
+from cluster_core.common.reports.status import RestoreStatus
+from cluster_core.common.scheduling.deadlines import left_ms, within
 from cluster_core.common.types import NodeId
 from cluster_core.errors import AlreadyExists, Conflict, KotobaError, NotFound, Unavailable
 from cluster_core.jobs.archive.chains import Chain

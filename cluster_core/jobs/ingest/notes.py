@@ -19,10 +19,10 @@ from cluster_core.catalog.credentials import (
     Grant,
     User,
 )
-from cluster_core.common import levels
 from cluster_core.common.hlc import rfc3339
+from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.security.principals import ALL_DATABASES
-from cluster_core.common.status import RestoreNote
+from cluster_core.common.versioning import levels
 from cluster_core.cypher.procedures.indexes import create_statement, quoted
 from cluster_core.cypher.store import Index
 from cluster_core.graph.indexes.definitions import IndexDefinition

@@ -16,8 +16,8 @@ from typing import Annotated, Final, TypeVar
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import (
     AlreadyExists,

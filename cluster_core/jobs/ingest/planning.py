@@ -13,13 +13,13 @@ from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.schema.indexes import path_of, require_room_for
-from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, rfc3339
-from cluster_core.common.status import RestoreNote
+from cluster_core.common.reports.status import RestoreNote
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import Timestamp
-from cluster_core.common.versions import DATABASES, require_version
+from cluster_core.common.versioning import levels
+from cluster_core.common.versioning.versions import DATABASES, require_version
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, Unavailable
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,

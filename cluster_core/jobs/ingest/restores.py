@@ -20,7 +20,7 @@ from cluster_core.catalog.schema.indexes import require_kinds, require_room_for
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.status import Obstacle, RestoreStatus
+from cluster_core.common.reports.status import Obstacle, RestoreStatus
 from cluster_core.common.types import Digest, NodeId
 from cluster_core.errors import (
     InvalidRequest,

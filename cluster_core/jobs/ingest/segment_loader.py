@@ -14,11 +14,11 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs

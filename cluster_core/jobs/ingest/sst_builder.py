@@ -16,7 +16,7 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import DATA, Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
 from cluster_core.graph.indexes.constraints import Constraints, violations_of
 from cluster_core.graph.indexes.definitions import IndexState

@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.deadlines import within
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
 from cluster_core.errors import OutcomeUnknown
 from cluster_core.raft.roles import Role

@@ -28,8 +28,8 @@ import msgspec
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.servers.initial_placement import initial_entry, partition_table
 from cluster_core.catalog.servers.placements import Placements
-from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import FAMILIES, RAFT, Batch, Engine
+from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.errors import KotobaError
 from cluster_core.raft import UNKNOWN, Configuration

@@ -21,8 +21,8 @@ from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.placements import Placements
-from cluster_core.common.deadlines import within
-from cluster_core.common.status import MoveStatus, RebalancingStatus
+from cluster_core.common.reports.status import MoveStatus, RebalancingStatus
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, name_of
 from cluster_core.jobs.rebalance.rebalancer import Rebalancer
 from cluster_core.replication.messaging.methods import EMPTY, Method

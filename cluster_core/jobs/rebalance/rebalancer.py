@@ -27,7 +27,7 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.placements import Placements
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Ticker
+from cluster_core.common.scheduling.deadlines import Ticker
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.errors import InvalidRequest, KotobaError, NoLeader
 from cluster_core.replication.evaluation import Evaluation

@@ -20,7 +20,7 @@ from collections.abc import Collection
 from typing import Final
 
 from cluster_core.catalog.servers.placements import Placements
-from cluster_core.common.deadlines import Ticker, within
+from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.types import META_GROUP, NodeId, ReplicaId
 from cluster_core.errors import KotobaError
 from cluster_core.raft import Change

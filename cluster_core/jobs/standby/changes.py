@@ -11,7 +11,7 @@ from typing import Final
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.errors import Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.segments import SegmentBuilder, encode_page

@@ -20,9 +20,9 @@ from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.status import FollowState
+from cluster_core.common.reports.status import FollowState
+from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import Unavailable
 from cluster_core.jobs.backup.pins import Pins

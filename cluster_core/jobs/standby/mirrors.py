@@ -22,8 +22,8 @@ from msgspec.structs import replace
 
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import Conflict
 from cluster_core.jobs.ingest.job import JOB, decode_job

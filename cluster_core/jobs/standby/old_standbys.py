@@ -13,9 +13,9 @@ import msgspec
 
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.status import STANDBY_PIN_PREFIX
+from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
 from cluster_core.common.types import NodeId
-from cluster_core.common.versions import DATABASES
+from cluster_core.common.versioning.versions import DATABASES
 from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.backup.pins import Pins
 from cluster_core.jobs.standby.protocol import StandbyRequest

@@ -19,11 +19,11 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timestamp
-from cluster_core.common.versions import MANY_INDEXES
+from cluster_core.common.versioning.versions import MANY_INDEXES
 from cluster_core.errors import Conflict, InvalidRequest
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,

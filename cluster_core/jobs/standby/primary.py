@@ -18,11 +18,11 @@ from cluster_core.catalog.compatibility import Compatibility
 from cluster_core.catalog.credentials import NO_ACCOUNTS
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.status import STANDBY_PIN_PREFIX
+from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versions import ACCOUNTS, REPARTITIONING
+from cluster_core.common.versioning.versions import ACCOUNTS, REPARTITIONING
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups

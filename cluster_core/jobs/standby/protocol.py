@@ -27,12 +27,12 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.catalog.databases import DATABASES_MAX, PARTITIONS_MAX
-from cluster_core.common import levels
 from cluster_core.common.config import INDEXES_CEILING
-from cluster_core.common.deadlines import within
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import OtherCluster
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import Timestamp
+from cluster_core.common.versioning import levels
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, target_of

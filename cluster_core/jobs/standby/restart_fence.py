@@ -23,8 +23,8 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import Ticker, within
-from cluster_core.common.status import STANDBY_PIN_PREFIX
+from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
+from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.types import NodeId
 from cluster_core.jobs.backup.pins import PINS_MAX, Pins
 from cluster_core.jobs.standby.state import StandbyStateTable

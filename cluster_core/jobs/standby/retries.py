@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from cluster_core.common.deadlines import within
-from cluster_core.common.supervision import report_failure
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.errors import KotobaError
 
 __all__ = ["RETRY_S", "repeat"]

@@ -19,17 +19,17 @@ from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, ApiKey, Cred
 from cluster_core.catalog.database_table import DatabaseInfo
 from cluster_core.catalog.databases import Databases
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common import levels
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
 from cluster_core.common.ports import Engine, OtherCluster
-from cluster_core.common.status import (
+from cluster_core.common.reports.status import (
     STANDBY_PIN_PREFIX,
     DatabaseFollowStatus,
     FollowState,
     FollowStatus,
 )
 from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.common.versioning import levels
 from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound, ReadOnly
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.ingest.job import JOB, encode_job, newest_job

@@ -23,7 +23,7 @@ import msgspec
 
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.status import FollowState
+from cluster_core.common.reports.status import FollowState
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.replication.evaluation import Draft, Evaluation

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, overlap, union
 from cluster_core.graph.evaluation.read_set import PredicateRead, ReadSet

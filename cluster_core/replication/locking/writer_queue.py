@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from cluster_core.common.scheduler import lose_priority
+from cluster_core.common.scheduling.scheduler import lose_priority
 
 __all__ = ["LEASE_S", "WriterQueue"]
 

@@ -25,11 +25,11 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import msgspec
 
-from cluster_core.common import scheduler
-from cluster_core.common.deadlines import Alarm
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.supervision import spawn
-from cluster_core.common.tracing import is_traced, origin_of_work, working_for
+from cluster_core.common.reports.tracing import is_traced, origin_of_work, working_for
+from cluster_core.common.scheduling import scheduler
+from cluster_core.common.scheduling.deadlines import Alarm
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import (
@@ -84,7 +84,7 @@ class Frame(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Request(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """The body of a request frame. ``origin`` is the context of ``common/tracing.py``."""
+    """The body of a request frame. ``origin`` is the context of ``common/reports/tracing.py``."""
 
     method: str
     body: bytes

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Transport
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.errors import NoLeader, Unreachable
 from cluster_core.replication.messaging.methods import RAW, Method

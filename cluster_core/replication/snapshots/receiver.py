@@ -21,8 +21,8 @@ from typing import Final
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeName, name_of, title_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import (

@@ -20,12 +20,12 @@ from hashlib import sha256
 from typing import Final
 
 from cluster_core.common.config import ReplicationConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.pacer import EVALUATION_REST, Pacer
 from cluster_core.common.ports import DATA, GATHERED, Engine, Random, Scan
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.pacer import EVALUATION_REST, Pacer
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, title_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Overloaded, StorageFull, Unavailable, Unreachable

@@ -19,8 +19,8 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed
 from cluster_core.raft.messages import SnapshotOffer

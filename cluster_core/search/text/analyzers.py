@@ -18,7 +18,7 @@ from functools import cache, partial
 from itertools import groupby
 from typing import Any, Final
 
-from cluster_core.common.versions import SEARCH_INDEXES, TEXT_ANALYSIS
+from cluster_core.common.versioning.versions import SEARCH_INDEXES, TEXT_ANALYSIS
 from cluster_core.errors import InvalidRequest
 from cluster_core.search.text import stemmers
 from cluster_core.search.text.entries import GAP

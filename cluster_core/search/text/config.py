@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from cluster_core.common.versions import require_version
+from cluster_core.common.versioning.versions import require_version
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
 from cluster_core.search.text.analyzers import analyzer_named

@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 
 from cluster_core.columns.primitives.arrays import EMPTY, Array
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition

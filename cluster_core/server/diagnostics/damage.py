@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cluster_core.common.status import DamageState
+from cluster_core.common.reports.status import DamageState
 from cluster_core.server.diagnostics.facts import Code, Facts, Issue, Severity
 
 __all__ = ["store_damaged"]

@@ -8,8 +8,8 @@ from typing import Literal, NamedTuple, TypedDict
 
 import msgspec
 
-from cluster_core.common.statement_statistics import IndexAdvice
-from cluster_core.common.status import (
+from cluster_core.common.reports.statement_statistics import IndexAdvice
+from cluster_core.common.reports.status import (
     BackupJobStatus,
     DamageStatus,
     FollowStatus,
@@ -20,7 +20,7 @@ from cluster_core.common.status import (
     RestoreStatus,
     TaskStatus,
 )
-from cluster_core.common.tenants import Shortage
+from cluster_core.common.resources.tenants import Shortage
 from cluster_core.common.types import NodeId, NodeName
 
 __all__ = [

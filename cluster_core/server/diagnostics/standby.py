@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cluster_core.common.status import STANDBY_PIN_PREFIX, FollowStatus
+from cluster_core.common.reports.status import STANDBY_PIN_PREFIX, FollowStatus
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import duration
 

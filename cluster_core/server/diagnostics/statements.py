@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 from typing import Final
 
-from cluster_core.common.activity import DATABASE
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import listed
 

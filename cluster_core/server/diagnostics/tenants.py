@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cluster_core.common.tenants import REPORTED_S
+from cluster_core.common.resources.tenants import REPORTED_S
 from cluster_core.common.types import name_of
 from cluster_core.server.diagnostics.facts import Facts, Issue
 

@@ -33,10 +33,9 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.common import versions
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Protocols, Transport
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.security.passwords import FirstUser, PasswordHash
 from cluster_core.common.types import (
     NODE_ID_PATTERN,
@@ -47,6 +46,7 @@ from cluster_core.common.types import (
     Timestamp,
     VirtualNodes,
 )
+from cluster_core.common.versioning import versions
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import HistoryLost, KotobaError, NoNode, Unavailable, Unreachable
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION, SPOKEN, too_old

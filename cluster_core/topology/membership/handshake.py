@@ -37,7 +37,7 @@ understand, or misunderstand, a frame or call (``docs/internals/formats.md``).
 - 5: read sets in intents, which version 4 would ignore, and temporal values, which it cannot read.
 - 6: SST files in log entries. Version 5 would skip them and miss restored data.
 - 7: columnar key batches in a restore, which version 6 cannot read.
-- 8 to 11: the features listed in ``common/versions.py``.
+- 8 to 11: the features listed in ``common/versioning/versions.py``.
 """
 
 FIRST_CLUSTER_VERSION: Final = 7

@@ -26,9 +26,9 @@ from typing import Final, Literal
 
 import msgspec
 
-from cluster_core.common import levels
 from cluster_core.common.types import NodeId, ReplicaId
-from cluster_core.common.versions import COMPATIBILITY_LEVELS
+from cluster_core.common.versioning import levels
+from cluster_core.common.versioning.versions import COMPATIBILITY_LEVELS
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
 from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION

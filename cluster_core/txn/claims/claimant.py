@@ -25,9 +25,9 @@ from math import inf
 from typing import Any, Final, Literal
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import left_ms, part_way, within
 from cluster_core.common.hlc import HybridClock
-from cluster_core.common.metrics import LockMetrics
+from cluster_core.common.reports.metrics import LockMetrics
+from cluster_core.common.scheduling.deadlines import left_ms, part_way, within
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, Unavailable
 from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner

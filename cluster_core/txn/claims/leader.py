@@ -16,10 +16,10 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import Milliseconds, in_ms, within
-from cluster_core.common.scheduler import LOCK_HOLDERS, lose_priority
-from cluster_core.common.supervision import spawn
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import Milliseconds, in_ms, within
+from cluster_core.common.scheduling.scheduler import LOCK_HOLDERS, lose_priority
+from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import Conflict, NoLeader, Outdated
 from cluster_core.replication.evaluation import Evaluation

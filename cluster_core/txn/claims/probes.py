@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError
 from cluster_core.replication.locking.claim_table import Blocker, ClaimOwner

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.tenants import Owner, Tenant, owned_by
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.resources.tenants import Owner, Tenant, owned_by
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
 from kotoba_server.bolt.framing import Version, Violation

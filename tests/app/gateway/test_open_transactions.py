@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import httpx
 import pytest
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.errors import InvalidRequest, NotFound
 from kotoba_server.audit import AUDIT_LOG
 from kotoba_server.gateway.access import digest_of

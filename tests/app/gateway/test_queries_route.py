@@ -12,8 +12,8 @@ import httpx
 import pytest
 
 from cluster_core.common.hlc import format_timestamp
-from cluster_core.common.scheduler import scheduler
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.scheduler import scheduler
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.entities import Vertex

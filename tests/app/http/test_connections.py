@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.common import descriptors
+from cluster_core.common.resources import descriptors
 from cluster_core.graph.model.events import Change
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import free_ports

@@ -10,8 +10,8 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import OutcomeUnknown, RetryError, StorageFull
 from cluster_core.graph.requests.operations import CreateNode

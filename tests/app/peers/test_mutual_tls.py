@@ -13,8 +13,8 @@ import httpx
 import pytest
 from cryptography import x509
 
-from cluster_core.common import descriptors
 from cluster_core.common.ports import Hello, Peer, Protocols
+from cluster_core.common.resources import descriptors
 from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.cli.commands.certs import Authority, NodeSpec, make_certificates
 from kotoba_server.http.server import Receive, Scope, Send

@@ -14,7 +14,7 @@ from cluster_core.catalog.schema.key_claims import KeyClaims
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA
-from cluster_core.common.status import IndexStatus
+from cluster_core.common.reports.status import IndexStatus
 from cluster_core.errors import InvalidRequest, NotFound, TooLarge
 from cluster_core.graph.requests.operations import (
     CreateEdge,

@@ -12,9 +12,9 @@ import pytest
 from cluster_core.catalog.access import logins, password_hasher
 from cluster_core.catalog.access import users as users_module
 from cluster_core.catalog.credentials import ApiKey
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, KeyConfig
-from cluster_core.common.deadlines import within
+from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.security.passwords import hash_password
 from cluster_core.common.security.principals import PRIVILEGES
 from cluster_core.errors import (

@@ -28,8 +28,8 @@ from cluster_core.columns.tables import external_sort, properties
 from cluster_core.columns.tables.external_sort import Rows
 from cluster_core.columns.tables.table import Table
 from cluster_core.common.config import ClusterConfig, StorageConfig
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.coordinator.derived import cache_builds, column_cache
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.runtime.expressions import cached_texts

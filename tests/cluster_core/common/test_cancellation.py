@@ -8,7 +8,7 @@ from math import inf
 
 import pytest
 
-from cluster_core.common.cancellation import CancelScope, Timeout, Timers
+from cluster_core.common.scheduling.cancellation import CancelScope, Timeout, Timers
 
 
 class StoppedError(Exception):

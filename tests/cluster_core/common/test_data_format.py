@@ -14,16 +14,16 @@ from pathlib import Path
 import pytest
 
 from cluster_core import ClusterConfig, KotobaCluster
-from cluster_core.common import data_format
-from cluster_core.common.data_format import (
+from cluster_core.common.ports import DATA, Protocols
+from cluster_core.common.release import VERSION
+from cluster_core.common.versioning import data_format
+from cluster_core.common.versioning.data_format import (
     FORMAT_AT_START,
     FORMAT_VERSION,
     OLDEST_READ,
     begin_folder,
     check_folder,
 )
-from cluster_core.common.ports import DATA, Protocols
-from cluster_core.common.release import VERSION
 from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.storage import RocksEngine
 from cluster_core.topology.membership.handshake import SPOKEN

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.common.deadlines import EXPIRY_S, Alarm, Expiry, Ticker
+from cluster_core.common.scheduling.deadlines import EXPIRY_S, Alarm, Expiry, Ticker
 from tests.simulation.harness.loop import SimLoop
 
 

@@ -9,7 +9,7 @@ import sys
 from itertools import pairwise
 from weakref import WeakSet
 
-from cluster_core.common.large_heaps import TURNS, PostponedCollection, free_gradually
+from cluster_core.common.scheduling.large_heaps import TURNS, PostponedCollection, free_gradually
 
 
 class Thing:
@@ -43,8 +43,8 @@ def test_overlapping_holders_postpone_a_full_collection_by_a_bounded_amount():
     """In a process of its own, since CPython also waits for a quarter of the heap to be new."""
     script = """
 import gc, weakref
-from cluster_core.common import large_heaps
-from cluster_core.common.large_heaps import PostponedCollection
+from cluster_core.common.scheduling import large_heaps
+from cluster_core.common.scheduling.large_heaps import PostponedCollection
 
 class Cycle:
     def __init__(self):

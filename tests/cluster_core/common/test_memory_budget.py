@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from cluster_core.common import memory
 from cluster_core.common.config import MEMORY_BYTES_MIN
-from cluster_core.common.memory import Ceiling, MemoryBudget
+from cluster_core.common.resources import memory
+from cluster_core.common.resources.memory import Ceiling, MemoryBudget
 from cluster_core.errors import Overloaded, TooLarge
 
 MIB = 1 << 20

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.common.pacer import (
+from cluster_core.common.scheduling.pacer import (
     BACKGROUND_REST,
     READS_MIN,
     REST_S_MAX,

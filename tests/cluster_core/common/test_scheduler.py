@@ -8,10 +8,10 @@ from random import Random
 
 import pytest
 
-from cluster_core.common import scheduler
-from cluster_core.common.scheduler import Request, Scheduler, give_way, lose_priority
-from cluster_core.common.tenants import Owner, Tenant, owned_by
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.resources.tenants import Owner, Tenant, owned_by
+from cluster_core.common.scheduling import scheduler
+from cluster_core.common.scheduling.scheduler import Request, Scheduler, give_way, lose_priority
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from tests.simulation.harness.loop import SimLoop
 
 SLICE_S = 0.002

@@ -9,8 +9,8 @@ from itertools import pairwise
 
 import pytest
 
-from cluster_core.common.status import TaskStatus
-from cluster_core.common.supervision import (
+from cluster_core.common.reports.status import TaskStatus
+from cluster_core.common.scheduling.supervision import (
     BACKOFF_S_MAX,
     STABLE_S,
     Supervisor,
@@ -185,7 +185,7 @@ AWAITED_BY_THEIR_CREATOR = {
     "cluster_core/coordinator/derived/sharding.py": 2,
     "cluster_core/jobs/ingest/key_buffer.py": 1,
     "cluster_core/scan/scatter_gather.py": 1,
-    "cluster_core/common/supervision.py": 2,
+    "cluster_core/common/scheduling/supervision.py": 2,
     "cluster_core/topology/membership/bootstrap.py": 1,
     "cluster_core/txn/executor.py": 3,
 }

@@ -6,9 +6,16 @@ from contextlib import suppress
 
 import pytest
 
-from cluster_core.common import memory
-from cluster_core.common.memory import Ceiling, MemoryBudget
-from cluster_core.common.tenants import Owner, Shortage, Shortages, Slots, Tenant, owned_by
+from cluster_core.common.resources import memory
+from cluster_core.common.resources.memory import Ceiling, MemoryBudget
+from cluster_core.common.resources.tenants import (
+    Owner,
+    Shortage,
+    Shortages,
+    Slots,
+    Tenant,
+    owned_by,
+)
 from cluster_core.errors import Overloaded
 
 NORTH, SOUTH = Tenant("north", "nora"), Tenant("south", "sam")

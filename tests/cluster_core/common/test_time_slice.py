@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable
 
-from cluster_core.common.scheduler import scheduler
-from cluster_core.common.time_slice import TimeSlice, in_slices
+from cluster_core.common.scheduling.scheduler import scheduler
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
 
 
 async def yields(step: Awaitable[None]) -> bool:

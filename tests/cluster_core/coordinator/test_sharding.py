@@ -10,7 +10,7 @@ import pytest
 
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import group_of
-from cluster_core.common.versions import SHARDED_READS
+from cluster_core.common.versioning.versions import SHARDED_READS
 from cluster_core.coordinator.derived import sharding
 from cluster_core.coordinator.derived.sharding import Sharding
 from cluster_core.errors import InvalidRequest, NoLeader, OutcomeUnknown, Unavailable

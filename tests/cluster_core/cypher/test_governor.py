@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.scheduler import TURN_WORK
+from cluster_core.common.scheduling.scheduler import TURN_WORK
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.errors import Overloaded
 from tests.cluster_core.single_node import single_node

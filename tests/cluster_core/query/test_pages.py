@@ -7,7 +7,7 @@ from typing import Literal, cast
 import pytest
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.versions import REPARTITIONING
+from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import (
     InvalidRequest,
     OutcomeUnknown,

@@ -10,10 +10,10 @@ import pytest
 from opentelemetry import trace
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Transport
-from cluster_core.common.tracing import REQUEST_ID
+from cluster_core.common.reports.tracing import REQUEST_ID
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.errors import InternalError, NoLeader, NotFound, OutcomeUnknown
 from cluster_core.raft.messages import Append, Entry, Heartbeat, Message

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from math import inf
 
-from cluster_core.common.memory import MemoryBudget
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.coordinator.derived.search.memory import SearchMemory
 
 

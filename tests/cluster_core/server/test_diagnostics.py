@@ -12,8 +12,8 @@ import pytest
 import typer
 from msgspec.structs import replace as changed
 
-from cluster_core.common.statement_statistics import IndexAdvice
-from cluster_core.common.status import (
+from cluster_core.common.reports.statement_statistics import IndexAdvice
+from cluster_core.common.reports.status import (
     DamageStatus,
     FollowStatus,
     IndexStatus,
@@ -21,7 +21,7 @@ from cluster_core.common.status import (
     RebalancingStatus,
     TaskStatus,
 )
-from cluster_core.common.tenants import Shortage
+from cluster_core.common.resources.tenants import Shortage
 from cluster_core.jobs.ingest.job import IngestJob
 from cluster_core.server.diagnostics import (
     Certificate,

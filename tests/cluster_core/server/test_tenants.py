@@ -7,8 +7,8 @@ from contextlib import suppress
 
 import pytest
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.errors import Overloaded, Terminated, TooLarge
 from tests.cluster_core.single_node import single_node

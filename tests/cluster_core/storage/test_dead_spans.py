@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 import pytest
 
-from cluster_core.common.memory import MemoryBudget
 from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.storage import MemoryEngine, dead_spans, keys
 from cluster_core.storage.cache import EVERY_LABEL, RecordCache
 from tests.simulation.schedules.dead_spans import SpanModel

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, group_of, id_of, partition_of
 from cluster_core.errors import NotFound, PreconditionFailed, TooLarge
 from cluster_core.graph.model.entities import Vertex

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.status import BackupJobStatus
+from cluster_core.common.reports.status import BackupJobStatus
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.errors import AlreadyExists
 from cluster_core.jobs.backup.copier import STEP_S_MAX
 from tests.simulation.checks.backups import Versions, compare_backups

@@ -19,9 +19,9 @@ from functools import partial
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.common.types import Digest, Timestamp
-from cluster_core.common.versions import SHARDED_READS
+from cluster_core.common.versioning.versions import SHARDED_READS
 from cluster_core.cypher.statements import CypherResult, Effects
 from cluster_core.errors import Conflict, TooLarge
 from cluster_core.graph.model.cid import cid_text

@@ -13,7 +13,7 @@ from random import Random
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.errors import AlreadyExists, NotFound, OutcomeUnknown, RetryError, Terminated
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SimNode, World

@@ -35,8 +35,8 @@ import pytest
 
 import cluster_core
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.coordinator.read.snapshot_runner import SnapshotRunner
 from cluster_core.errors import Conflict
 from cluster_core.raft.messages import Message

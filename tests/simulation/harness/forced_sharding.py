@@ -9,7 +9,7 @@ from typing import NamedTuple
 import pytest
 
 from cluster_core.columns import generation
-from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.coordinator.derived import column_cache, gathers, sharding
 from cluster_core.coordinator.derived.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment

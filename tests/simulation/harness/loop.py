@@ -19,7 +19,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context, ContextVar, copy_context
 from typing import Any, Final, NoReturn, TypeVar
 
-from cluster_core.common.scheduler import SCHEDULER, Scheduler
+from cluster_core.common.scheduling.scheduler import SCHEDULER, Scheduler
 from cluster_core.cypher.runtime.vectors import arrow
 
 __all__ = ["Deadlock", "Process", "ProcessDied", "SimLoop", "run_at_once"]

@@ -8,8 +8,8 @@ from random import Random
 
 import pytest
 
-from cluster_core.common import scheduler
-from cluster_core.common.scheduler import Scheduler
+from cluster_core.common.scheduling import scheduler
+from cluster_core.common.scheduling.scheduler import Scheduler
 
 __all__ = ["timed_slices"]
 

@@ -15,8 +15,8 @@ from random import Random
 from typing import Any, Final, TypeVar
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId, NodeName, name_of
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.storage import keys

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import MemberDirectory
 from cluster_core.catalog.servers.members import Members
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Engine, Hello, Random
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.jobs.rebalance import rebalancer

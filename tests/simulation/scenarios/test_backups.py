@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.errors import (
     AlreadyExists,
     HistoryCollected,

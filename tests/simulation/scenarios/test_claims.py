@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Principal
 from cluster_core.errors import Conflict
 from cluster_core.graph.model.cid import cid_text

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from cluster_core.common import levels
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.versioning import levels
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Forbidden
 from cluster_core.jobs.standby import primary

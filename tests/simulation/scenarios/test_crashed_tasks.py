@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.common.supervision import STABLE_S
+from cluster_core.common.scheduling.supervision import STABLE_S
 from cluster_core.jobs.rebalance.rebalancer import Rebalancer
 from cluster_core.server.health import health_of, readiness_of
 from cluster_core.server.lifecycle import Lifecycle

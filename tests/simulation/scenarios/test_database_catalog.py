@@ -11,7 +11,7 @@ import pytest
 from cluster_core.catalog import databases
 from cluster_core.catalog.database_table import decode_row
 from cluster_core.catalog.servers import placements
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import IDLE, TWO_PARTITIONS, leading, settle

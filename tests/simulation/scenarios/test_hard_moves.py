@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World, play
 from tests.simulation.schedules.members import join, until_arranged

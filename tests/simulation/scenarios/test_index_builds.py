@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.catalog.schema.partition_indexes import PartitionIndexes
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.pacer import Pacer
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.coordinator.derived import version_source
 from cluster_core.errors import OutcomeUnknown
 from cluster_core.graph.requests.operations import CreateNode

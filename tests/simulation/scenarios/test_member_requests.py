@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.common.status import ListedMember
+from cluster_core.common.reports.status import ListedMember
 from cluster_core.errors import (
     InvalidRequest,
     NoLeader,

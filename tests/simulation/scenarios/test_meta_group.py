@@ -8,7 +8,7 @@ import pytest
 
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, CutOff, NoLeader, OutcomeUnknown
 from cluster_core.replication.messaging.methods import EMPTY, Method

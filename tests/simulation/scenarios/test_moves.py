@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import RAFT
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from cluster_core.graph.model.events import ClusterEvent

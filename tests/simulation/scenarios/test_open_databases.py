@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import DATA
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.coordinator.derived import column_cache
 from cluster_core.coordinator.derived.search import memory

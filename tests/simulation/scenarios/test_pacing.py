@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from cluster_core.common.pacer import Pacer
+from cluster_core.common.scheduling.pacer import Pacer
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge, CreateNode
 from cluster_core.txn import edge_batches, executor
 from tests.simulation.harness.world import play

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import Protocols
-from cluster_core.common.versions import REPARTITIONING
+from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode
 from tests.simulation.harness.pair import Pair, in_pair

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.errors import NoLeader, OutcomeUnknown
 from cluster_core.graph.requests.operations import UpdateNode

@@ -10,7 +10,7 @@ from functools import partial
 
 import pytest
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.coordinator.statements.execution import store
 from cluster_core.errors import KotobaError, NotFound, Unavailable
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode

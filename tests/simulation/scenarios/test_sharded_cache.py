@@ -11,7 +11,7 @@ import pytest
 from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.columns.reads.view import GraphView
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.derived import column_cache, gathers, sharding
 from cluster_core.coordinator.derived.gathers import GatherServer

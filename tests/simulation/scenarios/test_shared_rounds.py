@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.common.types import NodeId
-from cluster_core.common.versions import DELEGATED_SNAPSHOTS
+from cluster_core.common.versioning.versions import DELEGATED_SNAPSHOTS
 from cluster_core.coordinator.read.snapshot_delegation import CONTENDED_S, GRANT_TIMEOUT_S
 from cluster_core.replication.messaging.rpc import PeerRpc
 from tests.simulation.harness.network import NetworkFaults

@@ -14,7 +14,7 @@ import pytest
 from cluster_core.catalog.access.users import Users
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.ports import Protocols
-from cluster_core.common.versions import REPARTITIONING
+from cluster_core.common.versioning.versions import REPARTITIONING
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
 from cluster_core.graph.requests.operations import BatchOperation, CreateNode, UpdateNode
 from cluster_core.jobs.archive.repository import BackupRepository

@@ -10,7 +10,7 @@ import pytest
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.logins import Logins
 from cluster_core.catalog.access.users import Users
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.errors import Unavailable
 from tests.simulation.harness.world import World, play
 from tests.simulation.mutants.hunt import Everywhere, Mutant, hunt

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from cluster_core.common.ports import Protocols
-from cluster_core.common.versions import NON_FINITE_FLOATS, POINTS
+from cluster_core.common.versioning.versions import NON_FINITE_FLOATS, POINTS
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.evaluation.keyed_operations import MergeNode
 from cluster_core.graph.model.spatial import Point

@@ -13,7 +13,7 @@ import pytest
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.ports import DATA
-from cluster_core.common.status import BackupJobStatus, BackupStatus
+from cluster_core.common.reports.status import BackupJobStatus, BackupStatus
 from cluster_core.common.types import META_GROUP, Digest
 from cluster_core.errors import KotobaError, StorageFull, Unavailable
 from cluster_core.graph.model.records import VERTEX, record_kind

@@ -15,7 +15,7 @@ import pytest
 from cluster_core.columns.files.data_file import DataFile
 from cluster_core.columns.lifecycle.saved import SavedGenerations
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.metrics import ColumnCacheMetrics
+from cluster_core.common.reports.metrics import ColumnCacheMetrics
 from cluster_core.coordinator.derived import cache_builds, column_cache
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from tests.simulation.harness.world import SimNode, World

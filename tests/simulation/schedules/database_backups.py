@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.status import RestoreStatus
+from cluster_core.common.reports.status import RestoreStatus
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import NotFound
 from cluster_core.jobs.archive.repository import BackupRepository

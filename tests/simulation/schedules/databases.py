@@ -13,7 +13,7 @@ import pytest
 from cluster_core.catalog import databases
 from cluster_core.catalog.databases import DatabaseInfo
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, KotobaError, NotFound, OutcomeUnknown, Unavailable
 from cluster_core.replication.snapshots import sender

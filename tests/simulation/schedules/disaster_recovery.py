@@ -13,9 +13,9 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import first_of_ms
 from cluster_core.common.ports import DATA
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, Digest, GroupId, NodeName, Timestamp, group_of
 from cluster_core.errors import KotobaError
 from cluster_core.graph.requests.operations import CreateEdge, UpdateNode

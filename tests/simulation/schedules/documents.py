@@ -9,7 +9,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.coordinator.statements.writes import cid_assignment
 from tests.simulation.clients.search import INDEXES
 from tests.simulation.schedules.search import SAVED_S, cypher

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest, KotobaError, OutcomeUnknown, RetryError
 from tests.simulation.checks.watch import Watch

@@ -4,7 +4,7 @@ from contextlib import suppress
 from unittest.mock import patch
 
 from cluster_core.common.ports import Protocols
-from cluster_core.common.versions import CLAIMS
+from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.reads.read_tracker import ReadTracker
 from cluster_core.errors import Conflict
 from cluster_core.graph.evaluation import evaluate_transaction

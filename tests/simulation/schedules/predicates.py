@@ -15,7 +15,7 @@ from itertools import permutations
 from typing import Any
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.errors import Conflict, NoLeader
 from cluster_core.graph.evaluation.read_set import ReadSet

@@ -7,8 +7,8 @@ from contextlib import suppress
 from functools import partial
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
 from cluster_core.common.ports import DATA
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import GroupId
 from cluster_core.errors import KotobaError
 from cluster_core.storage import keys

@@ -12,8 +12,8 @@ from functools import partial
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import TIMESTAMP_MAX
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.scan.host import ReadPoint
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import (

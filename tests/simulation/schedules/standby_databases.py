@@ -15,8 +15,8 @@ from msgspec.structs import replace
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.hlc import parse_timestamp, wall_of
-from cluster_core.common.status import FollowStatus
-from cluster_core.common.versions import DATABASES
+from cluster_core.common.reports.status import FollowStatus
+from cluster_core.common.versioning.versions import DATABASES
 from cluster_core.errors import (
     AlreadyExists,
     InvalidRequest,

@@ -10,8 +10,8 @@ from unittest import mock
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
 from cluster_core.common.partitions import Partitions
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.errors import NoLeader
 from cluster_core.graph.requests import nonces
 from cluster_core.graph.requests.operations import CreateNode

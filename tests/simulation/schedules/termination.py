@@ -10,7 +10,7 @@ import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
-from cluster_core.common.activity import RunningTransactions
+from cluster_core.common.reports.activity import RunningTransactions
 from cluster_core.errors import KotobaError, OutcomeUnknown, Terminated
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import SimNode, World

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import DATA
-from cluster_core.common.status import IndexStatus
+from cluster_core.common.reports.status import IndexStatus
 from cluster_core.common.types import META_GROUP, Digest, Partition, group_of
 from cluster_core.errors import AlreadyExists, Conflict, NotFound, OutcomeUnknown, RetryError
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation, MergeNode, NodeKey

@@ -9,7 +9,7 @@ from typing import Any
 
 from cluster_core.catalog.access.users import Users
 from cluster_core.common.config import KeyConfig
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest, KotobaError
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World

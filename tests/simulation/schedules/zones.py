@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError
 from tests.simulation.checks.watch import Watch

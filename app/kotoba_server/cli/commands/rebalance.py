@@ -7,7 +7,7 @@ from typing import Any
 
 from rich.console import Console, RenderableType
 
-from cluster_core.common.activity import DATABASE
+from cluster_core.common.reports.activity import DATABASE
 from kotoba_server.cli.commands.tables import size
 from kotoba_server.cli.commands.views import Notice, duration, page, show, table
 from kotoba_server.connection.single_request import request

@@ -18,10 +18,10 @@ import msgspec
 from rich.table import Table
 from rich.text import Text
 
-from cluster_core.common.data_format import has_data
 from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import Timestamp
+from cluster_core.common.versioning.data_format import has_data
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, StorageFailed
 from cluster_core.jobs.disaster_recovery import (

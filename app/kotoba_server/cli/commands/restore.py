@@ -11,7 +11,7 @@ import os
 from typing import Any, Final, Literal, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
-from cluster_core.common.status import Obstacle
+from cluster_core.common.reports.status import Obstacle
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.command_errors import CommandFailed, warn
 from kotoba_server.connection.api import Api

@@ -13,7 +13,7 @@ from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
-from cluster_core.common import levels
+from cluster_core.common.versioning import levels
 from kotoba_client.temporal import KINDS
 from kotoba_server.connection.database import cluster_program
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from starlette.routing import BaseRoute
 from starlette.types import Message, Receive, Scope
 
-from cluster_core.common.activity import DATABASE
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.security.principals import Principal, Privilege
 from cluster_core.common.security.redaction import redacted
 from kotoba_server.audit import AuditLog

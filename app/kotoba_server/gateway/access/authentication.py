@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from starlette.types import Scope
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Principal
 from cluster_core.common.types import Digest
 from kotoba_server.gateway.access.roles import Need

@@ -17,7 +17,7 @@ from pydantic import ValidationError
 from pydantic_core import from_json
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import DependencyFailed, InvalidRequest, KotobaError, TooLarge
 from cluster_core.graph.evaluation.keyed_operations import FindingOperation
 from cluster_core.graph.requests.operations import BatchOperation as CoreBatchOperation

@@ -9,9 +9,9 @@ from pydantic import TypeAdapter, ValidationError
 from starlette.types import Message, Receive, Scope
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.memory import Ceiling, MemoryBudget
-from cluster_core.common.scheduler import give_way, lose_priority
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.resources.memory import Ceiling, MemoryBudget
+from cluster_core.common.scheduling.scheduler import give_way, lose_priority
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, refuse_very_many_values

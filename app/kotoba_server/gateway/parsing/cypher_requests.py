@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 from starlette.types import Receive, Scope
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.values import are_plain, are_simple, problem_of_json, value_from_json
 from kotoba_server.gateway.parsing.bodies import (

@@ -11,7 +11,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.requests.operations import BatchOperation, CreateEdge
 from kotoba_server.gateway.parsing.batch import SHORT_BYTES, parse_in_runs

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
 from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys, without_escapes
 from kotoba_server.gateway.parsing.parameter_memory import AddMemory, TextSize

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple, Protocol
 
-from cluster_core.common.memory import Ceiling, MemoryBudget, Reservation
-from cluster_core.common.tenants import Owner
+from cluster_core.common.resources.memory import Ceiling, MemoryBudget, Reservation
+from cluster_core.common.resources.tenants import Owner
 from cluster_core.errors import TooLarge
 
 __all__ = ["SPLIT_ADVICE", "UNCLAIMED_BYTES", "AddMemory", "Claim", "ParameterMemory", "TextSize"]

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl
 from pydantic import BaseModel, ValidationError
 
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.supervision import spawn
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import TooLarge
 from kotoba_server.gateway.problems import (

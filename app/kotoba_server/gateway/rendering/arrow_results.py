@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
 from kotoba_server.gateway.parsing.requests import ARROW
 from kotoba_server.gateway.rendering.cypher_results import summary_json, write_rows

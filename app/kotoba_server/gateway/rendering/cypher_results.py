@@ -19,7 +19,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from cluster_core.common.hlc import format_timestamp
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.model.float_lists import is_float_list
 from cluster_core.graph.model.values import value_to_json

@@ -15,8 +15,8 @@ from fastapi import Response
 
 from cluster_core.catalog.access.api_keys import ApiKey
 from cluster_core.common.hlc import format_timestamp, rfc3339
-from cluster_core.common.status import IndexStatus
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.reports.status import IndexStatus
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.graph.evaluation.keyed_operations import MergeResult

@@ -10,7 +10,7 @@ from typing import Annotated, TypeVar
 from fastapi import Depends, Header, Request
 
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from kotoba_server.gateway.access import identity_of
 from kotoba_server.gateway.data_handlers import DataHandlers

@@ -22,9 +22,9 @@ import orjson
 from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 from starlette.websockets import WebSocketState
 
-from cluster_core.common.activity import DATABASE
 from cluster_core.common.hlc import format_timestamp, parse_timestamp
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.reports.activity import DATABASE
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.model.events import (

@@ -8,7 +8,7 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Request, Response
 
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.status import RestoreStatus
+from cluster_core.common.reports.status import RestoreStatus
 from cluster_core.jobs.ingest.restores import INITIAL_PATTERN
 from kotoba_server.gateway.parsing.requests import (
     headers_of,

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 from fastapi import APIRouter, Body, Depends, Request, Response
 
-from cluster_core.common.status import FollowStatus
+from cluster_core.common.reports.status import FollowStatus
 from kotoba_server.gateway.parsing.requests import headers_of, media_type_of, parameters_of
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering.responses import json_response, to_fastapi

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from cluster_core.common import activity
+from cluster_core.common.reports import activity
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.values import InstantText, JsonValue, ResponseModel
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 from pydantic import Field
 
 from cluster_core.catalog.databases import DATABASES_MAX
-from cluster_core.common import status
+from cluster_core.common.reports import status
 from cluster_core.jobs.archive.targets import TARGET_BYTES_MAX
 from cluster_core.jobs.backup.jobs import EVERY_S_MAX
 from cluster_core.jobs.backup.pins import LEASE_S_MAX

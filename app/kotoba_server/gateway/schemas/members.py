@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field
 
-from cluster_core.common import status
+from cluster_core.common.reports import status
 from cluster_core.common.types import VIRTUAL_NODES_MAX, ZONE_PATTERN
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.reads import NoParameters

@@ -7,8 +7,8 @@ from typing import Annotated, Any, Final
 from pydantic import Field
 
 from cluster_core.catalog.databases import PARTITIONS_MAX
-from cluster_core.common import status
-from cluster_core.common.status import Obstacle
+from cluster_core.common.reports import status
+from cluster_core.common.reports.status import Obstacle
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.values import (
     InstantText,

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from cluster_core.common import status
+from cluster_core.common.reports import status
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.values import RequestModel, ResponseModel, TimestampText
 

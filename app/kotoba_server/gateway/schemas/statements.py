@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from cluster_core.common import statement_statistics as reports
+from cluster_core.common.reports import statement_statistics as reports
 from kotoba_server.gateway.schemas.cypher import PlanStep
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.reads import NoParameters

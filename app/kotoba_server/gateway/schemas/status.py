@@ -1,4 +1,4 @@
-"""API schemas for cluster status, health and partitions; see :mod:`cluster_core.common.status`."""
+"""API schemas for cluster status, health and partitions (``common/reports/status.py``)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Annotated, Final, Literal
 from pydantic import Field
 from typing_extensions import TypeAliasType
 
-from cluster_core.common import status
+from cluster_core.common.reports import status
 from kotoba_server.gateway.schemas.derived import derived_from
 from kotoba_server.gateway.schemas.standby import Follow
 from kotoba_server.gateway.schemas.values import (

@@ -18,7 +18,7 @@ from pydantic_core import CoreSchema
 from typing_extensions import TypeAliasType
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import (
     INT_MAX,

@@ -14,9 +14,9 @@ from contextlib import aclosing
 from hashlib import sha256
 from typing import Any, Final
 
-from cluster_core.common.deadlines import within
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition, Timestamp, id_of
 from cluster_core.coordinator.derived.version_source import (
     ChangeCursor,

@@ -16,10 +16,10 @@ from typing import Final, NamedTuple
 
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.hlc import first_of_ms
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.metrics import SearchMetrics
 from cluster_core.common.ports import Random
-from cluster_core.common.supervision import spawn
+from cluster_core.common.reports.metrics import SearchMetrics
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.coordinator.derived.search.feed import VersionFeed
 from cluster_core.coordinator.derived.search.local_index import (
     RETAINED_MS,

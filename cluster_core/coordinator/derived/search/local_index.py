@@ -29,12 +29,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from cluster_core.common.memory import SMALL_BYTES
-from cluster_core.common.metrics import SearchMetrics
 from cluster_core.common.ports import Random
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.supervision import spawn
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.reports.metrics import SearchMetrics
+from cluster_core.common.resources.memory import SMALL_BYTES
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Partition, Timestamp
 from cluster_core.coordinator.derived.search.feed import VersionFeed
 from cluster_core.coordinator.derived.search.memory import SearchMemory

@@ -6,7 +6,7 @@ of caches. The indexes of old snapshots are a cache.
 All databases share one limit. At that limit, the indexes of idle databases are evicted, and are
 loaded or built again when they are next searched. Eviction is a loan: a database takes its memory
 back from those that have borrowed since, even if they are busy. Small indexes that find no room at
-all use the reserve beyond the limit (``common/tenants.py``).
+all use the reserve beyond the limit (``common/resources/tenants.py``).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from math import inf
 from operator import attrgetter
 from typing import Final
 
-from cluster_core.common.memory import SETTING, SMALL_BYTES, MemoryBudget
+from cluster_core.common.resources.memory import SETTING, SMALL_BYTES, MemoryBudget
 from cluster_core.errors import TooLarge
 
 __all__ = ["SearchMemory"]

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.common.deadlines import Milliseconds
+from cluster_core.common.scheduling.deadlines import Milliseconds
 from cluster_core.common.types import Partition
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.scan.host import ReadPoint

@@ -26,8 +26,8 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.columns.shard import Traffic
-from cluster_core.common.deadlines import left_ms
-from cluster_core.common.memory import Reservation
+from cluster_core.common.resources.memory import Reservation
+from cluster_core.common.scheduling.deadlines import left_ms
 from cluster_core.common.types import ID_BYTES, NodeId, Partition, group_of, name_of
 from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.derived.search.local_index import LocalIndex

@@ -12,10 +12,10 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
-from cluster_core.common.activity import SYSTEM_DATABASE, ClientInfo
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.scheduler import Request
-from cluster_core.common.tenants import OWNER, Owner, Shortages, Slots
+from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
+from cluster_core.common.resources.tenants import OWNER, Owner, Shortages, Slots
+from cluster_core.common.scheduling.scheduler import Request
 from cluster_core.coordinator.statements.activity.registry import Activity
 
 __all__ = ["Admission"]

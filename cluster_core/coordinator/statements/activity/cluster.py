@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from cluster_core.common.activity import (
+from cluster_core.common.reports.activity import (
     SYSTEM_DATABASE,
     ClientInfo,
     RunningTransaction,
@@ -23,9 +23,9 @@ from cluster_core.common.activity import (
     Termination,
     database_of_transaction,
 )
-from cluster_core.common.deadlines import within
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.statements.activity.registry import Activity, ActivityRegistry
 from cluster_core.errors import KotobaError

@@ -20,22 +20,22 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from cluster_core.catalog.access.principals import Principals
-from cluster_core.common.activity import (
+from cluster_core.common.hlc import first_of_ms, rfc3339
+from cluster_core.common.named_graphs import Addition
+from cluster_core.common.ports import Clock
+from cluster_core.common.reports.activity import (
     SYSTEM_DATABASE,
     ClientInfo,
     RunningTransaction,
     TerminationOutcome,
     transaction_id,
 )
-from cluster_core.common.cancellation import Timeout, Timers
-from cluster_core.common.hlc import first_of_ms, rfc3339
-from cluster_core.common.memory import preempted
-from cluster_core.common.named_graphs import Addition
-from cluster_core.common.ports import Clock
+from cluster_core.common.reports.statement_usage import Usage
+from cluster_core.common.resources.memory import preempted
+from cluster_core.common.resources.tenants import Owner, Tenant
+from cluster_core.common.scheduling.cancellation import Timeout, Timers
 from cluster_core.common.security.principals import Privilege
 from cluster_core.common.security.redaction import REDACTED, password_offset, redacted
-from cluster_core.common.statement_usage import Usage
-from cluster_core.common.tenants import Owner, Tenant
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.coordinator.statements.activity.statistics import StatementTable
 from cluster_core.cypher.requirements import Requirements

@@ -15,15 +15,15 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.hlc import first_of_ms, rfc3339
-from cluster_core.common.statement_statistics import (
+from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.reports.statement_statistics import (
     IndexAdvice,
     StatementStatistics,
     StatementSummary,
 )
-from cluster_core.common.statement_usage import IndexCandidate
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.reports.statement_usage import IndexCandidate
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.coordinator.statements.activity.cluster import ClusterActivity

@@ -15,7 +15,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from cluster_core.common.statement_usage import CANDIDATES_MAX, IndexCandidate, Usage
+from cluster_core.common.reports.statement_usage import CANDIDATES_MAX, IndexCandidate, Usage
 
 __all__ = ["BUCKETS_PER_DOUBLING", "Entry", "StatementTable"]
 

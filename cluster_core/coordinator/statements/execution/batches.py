@@ -19,10 +19,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.supervision import spawn
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.statements.activity.registry import Activity, timed_out
 from cluster_core.coordinator.statements.execution.context import StatementContext

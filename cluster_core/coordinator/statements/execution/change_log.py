@@ -18,7 +18,7 @@ from itertools import groupby
 from typing import Final, TypeVar
 
 from cluster_core.common.hlc import parse_timestamp
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.changefeed.feed import RETRY_S, SLICE_CHANGES
 from cluster_core.coordinator.statements.execution.context import StatementContext

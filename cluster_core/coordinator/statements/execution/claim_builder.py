@@ -14,7 +14,7 @@ from enum import IntEnum
 from itertools import islice
 from typing import Final
 
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.speculation import CHANGES_MAX
 from cluster_core.coordinator.statements.execution.store import SnapshotStore

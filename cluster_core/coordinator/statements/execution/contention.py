@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 
 __all__ = ["Contention"]
 

@@ -8,10 +8,10 @@ from functools import cached_property
 
 from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.deployment import Deployment
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
+from cluster_core.common.reports.deployment import Deployment
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.changefeed.feed import Feed
 from cluster_core.coordinator.derived.column_cache import ColumnCache

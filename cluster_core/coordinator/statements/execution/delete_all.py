@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.write.writes import Writes

@@ -12,10 +12,10 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import in_chunks, in_slices
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId
-from cluster_core.common.versions import SEGMENTS
+from cluster_core.common.versioning.versions import SEGMENTS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of

@@ -11,8 +11,8 @@ import asyncio
 from typing import Final
 
 from cluster_core.columns.files.data_file import CacheFailed
-from cluster_core.common.deadlines import in_ms
 from cluster_core.common.release import VERSION
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import NodeId
 from cluster_core.coordinator.derived.sharding import CATCH_UP_S
 from cluster_core.coordinator.statements.execution.context import StatementContext

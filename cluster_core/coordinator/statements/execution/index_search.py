@@ -16,7 +16,7 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import EMPTY, compute
 from cluster_core.columns.shard import Traffic
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES
 from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
 from cluster_core.coordinator.derived.search.sharded import ShardedSearcher

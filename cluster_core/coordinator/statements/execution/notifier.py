@@ -18,7 +18,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.cypher.engine import review_of

@@ -13,10 +13,10 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.tenants import Owner
-from cluster_core.common.time_slice import in_slices
-from cluster_core.common.versions import VALIDATION_ROUNDS
+from cluster_core.common.resources.tenants import Owner
+from cluster_core.common.scheduling.deadlines import in_ms
+from cluster_core.common.scheduling.time_slice import in_slices
+from cluster_core.common.versioning.versions import VALIDATION_ROUNDS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore

@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.common.deadlines import Milliseconds, left_ms
 from cluster_core.common.release import VERSION
+from cluster_core.common.scheduling.deadlines import Milliseconds, left_ms
 from cluster_core.common.types import NodeId, Partition
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.read_tracker import TrackedReads

@@ -9,8 +9,8 @@ from functools import lru_cache
 from typing import Final
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.deadlines import left_ms
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.deadlines import left_ms
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.cypher.errors import SchemaError

@@ -18,11 +18,11 @@ from hashlib import sha256
 
 from msgspec.structs import replace
 
-from cluster_core.common.activity import SYSTEM_DATABASE, ClientInfo
-from cluster_core.common.deadlines import in_ms, left_ms
-from cluster_core.common.statement_usage import Usage
+from cluster_core.common.reports.activity import SYSTEM_DATABASE, ClientInfo
+from cluster_core.common.reports.statement_usage import Usage
+from cluster_core.common.scheduling.deadlines import in_ms, left_ms
 from cluster_core.common.types import Timestamp
-from cluster_core.common.versions import TERMINATED_ERROR
+from cluster_core.common.versioning.versions import TERMINATED_ERROR
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.activity.registry import Activity

@@ -17,9 +17,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.common.deadlines import within
-from cluster_core.common.supervision import spawn
-from cluster_core.common.tenants import Owner, owned_by
+from cluster_core.common.resources.tenants import Owner, owned_by
+from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.retry import execute, result_of

@@ -25,12 +25,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.common.activity import ClientInfo
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.statement_usage import Usage
-from cluster_core.common.tenants import Tenant
+from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.reports.statement_usage import Usage
+from cluster_core.common.resources.tenants import Tenant
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import GroupId, Timestamp, group_of
-from cluster_core.common.versions import CLAIMS
+from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.activity.admission import Admission
 from cluster_core.coordinator.statements.execution.batches import Batches

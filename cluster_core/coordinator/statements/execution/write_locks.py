@@ -34,10 +34,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.common.deadlines import part_way, within
 from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.scheduling.deadlines import part_way, within
 from cluster_core.common.types import GroupId, Timestamp, group_of
-from cluster_core.common.versions import CLAIMS, VALIDATION_ROUNDS
+from cluster_core.common.versioning.versions import CLAIMS, VALIDATION_ROUNDS
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.claim_builder import ClaimBuilder, Extent

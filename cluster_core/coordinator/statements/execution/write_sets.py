@@ -13,9 +13,9 @@ from operator import attrgetter
 from typing import Any, Final
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Partition, group_of
-from cluster_core.common.versions import CLAIMS, SEGMENTS, WRITE_SETS
+from cluster_core.common.versioning.versions import CLAIMS, SEGMENTS, WRITE_SETS
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.store import SnapshotStore
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, require_small

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cluster_core.common.statement_usage import IndexCandidate, ScanTally, Usage
+from cluster_core.common.reports.statement_usage import IndexCandidate, ScanTally, Usage
 from cluster_core.cypher.store import Search
 from cluster_core.scan.plan import AllOf, Comparison, Where
 

@@ -17,11 +17,11 @@ from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.columns.reads.read_log import ReadLog
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.memory import MemoryBudget
-from cluster_core.common.statement_usage import ScanTally, Usage
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.reports.statement_usage import ScanTally, Usage
+from cluster_core.common.resources.memory import MemoryBudget
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, Timestamp, id_of
-from cluster_core.common.versions import OWNER_RECORDS, PAIR_LOOKUPS
+from cluster_core.common.versioning.versions import OWNER_RECORDS, PAIR_LOOKUPS
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.read.read_points import ELSEWHERE_S, Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot

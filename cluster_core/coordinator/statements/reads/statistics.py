@@ -15,7 +15,7 @@ from operator import attrgetter
 from typing import Final
 
 from cluster_core.common.ports import Engine
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import record_kind, record_properties

@@ -7,7 +7,7 @@ from typing import Final
 from cluster_core.columns.reads.overlay import OverlayView
 from cluster_core.columns.reads.overlay_tables import Change
 from cluster_core.columns.reads.view import GraphView
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.values import Element, Relationship

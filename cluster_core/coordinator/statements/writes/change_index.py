@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias, cast
 
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.cypher.property_values import key_bytes, values_key
 from cluster_core.cypher.values import Element, Node, Relationship
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.partitions import Partitions
-from cluster_core.common.scheduler import give_way
+from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.statements.writes.elements import identity_of, is_new
 from cluster_core.coordinator.statements.writes.size_advice import too_large

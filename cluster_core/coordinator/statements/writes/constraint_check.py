@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import Digest
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.graph.indexes.constraints import constraints_by_label, is_satisfied, violation

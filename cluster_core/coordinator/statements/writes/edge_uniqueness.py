@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES, Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.elements import identity_of

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Final, Literal, cast
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice, in_slices
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.results import load_record

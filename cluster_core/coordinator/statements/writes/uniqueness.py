@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Final
 
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.scheduler import give_way
-from cluster_core.common.time_slice import in_slices
+from cluster_core.common.scheduling.scheduler import give_way
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer

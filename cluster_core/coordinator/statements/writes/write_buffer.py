@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.coordinator.statements.writes.change_index import ChangeIndexes
 from cluster_core.coordinator.statements.writes.counters import Counters

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cluster_core.common.large_heaps import PostponedCollection, free_gradually
-from cluster_core.common.memory import SETTING, Ceiling, MemoryBudget, Reservation
+from cluster_core.common.resources.memory import SETTING, Ceiling, MemoryBudget, Reservation
+from cluster_core.common.scheduling.large_heaps import PostponedCollection, free_gradually
 from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.errors import Overloaded, TooLarge
 

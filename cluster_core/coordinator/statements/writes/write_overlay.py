@@ -18,7 +18,7 @@ from math import prod
 from typing import Final, NamedTuple, cast
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import in_chunks, in_slices
+from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.reads.index_candidates import RECORDS_PER_SEEK
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.common.deployment import COMPATIBLE_VERSION
+from cluster_core.common.reports.deployment import COMPATIBLE_VERSION
 from cluster_core.cypher.arithmetic import text_of
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.collections import distinct

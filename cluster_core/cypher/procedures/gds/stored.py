@@ -9,7 +9,7 @@ from typing import Final, TypeVar, cast
 
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.columns.tables.table import as_ids
-from cluster_core.common.time_slice import in_chunks
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.cypher.ids import as_integer_id
 from cluster_core.cypher.procedures.algo.jobs import page_rows
 from cluster_core.cypher.procedures.arguments import storable

@@ -11,7 +11,7 @@ import numpy as np
 from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.reads.traversal import SIDES, Traversal
 from cluster_core.columns.reads.view import GraphView
-from cluster_core.common.statement_usage import Usage
+from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.runtime.pipeline import batched
 from cluster_core.cypher.runtime.vectors import Relationships

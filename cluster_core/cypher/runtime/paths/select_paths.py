@@ -12,7 +12,7 @@ from typing import Final
 
 from cluster_core.columns.reads.read_log import Lists
 from cluster_core.columns.reads.traversal import Traversal
-from cluster_core.common.large_heaps import finish_later
+from cluster_core.common.scheduling.large_heaps import finish_later
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.parser.expressions import PathMode, Selector

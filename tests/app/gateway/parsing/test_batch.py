@@ -10,8 +10,8 @@ from typing import Any
 import httpx
 import pytest
 
-from cluster_core.common.scheduler import scheduler
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.scheduler import scheduler
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.requests.operations import (

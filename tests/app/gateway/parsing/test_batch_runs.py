@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, TooLarge
 from kotoba_server.gateway.parsing import batch
 from kotoba_server.gateway.parsing.batch import Line, Malformed, read_json_batch

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.parsing.batch import Batch, read_json_batch
 from kotoba_server.gateway.parsing.edge_batch import read_edge_batch

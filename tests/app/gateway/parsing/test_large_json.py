@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
 from kotoba_server.gateway.parsing import large_json
 

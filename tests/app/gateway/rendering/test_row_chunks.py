@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from cluster_core.common.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.cypher.statements import CypherResult
 from kotoba_server.bolt.framing import Chunks
 from kotoba_server.bolt.results import scalar_records

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.common.deadlines import in_ms
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.governor import ResourceGovernor

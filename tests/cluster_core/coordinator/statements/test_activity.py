@@ -10,8 +10,8 @@ import pytest
 
 from cluster_core.catalog.schema.index_progress import IndexProgress
 from cluster_core.catalog.schema.indexes import IndexTable
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import OutcomeUnknown, Terminated
 from tests.cluster_core.single_node import count, single_node

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.coordinator.statements.execution import notifier
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.errors import NoLeader

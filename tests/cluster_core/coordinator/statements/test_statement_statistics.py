@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.statement_usage import Usage
+from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.reports.statement_usage import Usage
 from cluster_core.coordinator.statements.activity import statistics
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.fingerprints import fingerprint_of

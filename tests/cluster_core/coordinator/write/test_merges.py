@@ -30,7 +30,7 @@ from cluster_core import (
     UpdateNode,
     Vertex,
 )
-from cluster_core.common.deadlines import within
+from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import group_of
 from cluster_core.coordinator.write import merges
 from cluster_core.coordinator.write.delivery import Delivery

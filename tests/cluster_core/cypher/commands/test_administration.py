@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, KeyConfig, LimitConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.redaction import redacted
 from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError

@@ -7,7 +7,7 @@ from hashlib import sha256
 import pytest
 
 from cluster_core import ClusterConfig, KotobaCluster
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.errors import InvalidRequest, OutcomeUnknown
 from tests.cluster_core.cypher.town import rows_of
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.cypher import engine
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.parser.literals import Literals

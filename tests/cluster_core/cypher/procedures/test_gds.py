@@ -11,8 +11,8 @@ import networkx as nx
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.common.security.principals import Principal
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError

@@ -8,8 +8,8 @@ from itertools import count
 import pytest
 import pytest_asyncio
 
-from cluster_core.common.activity import ClientInfo
 from cluster_core.common.config import ClusterConfig
+from cluster_core.common.reports.activity import ClientInfo
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures import PROCEDURES, Procedure, register, unregister
 from cluster_core.cypher.procedures.signatures import built_in

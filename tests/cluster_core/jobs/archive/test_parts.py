@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.catalog.credentials import Accounts, User
-from cluster_core.common import levels
 from cluster_core.common.security.passwords import PasswordHash
+from cluster_core.common.versioning import levels
 from cluster_core.errors import BackupDamaged, NotFound
 from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.chains import chain_to, expired

@@ -14,7 +14,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, RaftConfig, StorageConfig
-from cluster_core.common.data_format import FORMAT_VERSION, declared_format
+from cluster_core.common.versioning.data_format import FORMAT_VERSION, declared_format
 from cluster_core.errors import StorageDamaged
 from cluster_core.storage.rocks_open import mark_damaged
 from cluster_core.storage.sidecar import DAMAGE

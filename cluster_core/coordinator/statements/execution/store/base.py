@@ -8,7 +8,7 @@ from collections.abc import (
     Callable,
 )
 
-from cluster_core.common.versions import CLAIMS
+from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.deletion import Deletion

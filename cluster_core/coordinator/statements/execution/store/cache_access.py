@@ -13,7 +13,7 @@ from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.primitives.arrays import Spend
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.statistics import CacheStatistics
-from cluster_core.common.deadlines import left_ms
+from cluster_core.common.scheduling.deadlines import left_ms
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends
 from cluster_core.coordinator.statements.results import (

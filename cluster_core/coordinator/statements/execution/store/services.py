@@ -9,11 +9,11 @@ from collections.abc import (
     Sequence,
 )
 
-from cluster_core.common.activity import ClientInfo, RunningTransaction, Termination
-from cluster_core.common.deadlines import in_ms
-from cluster_core.common.deployment import Deployment
-from cluster_core.common.statement_statistics import StatementStatistics
-from cluster_core.common.statement_usage import Usage
+from cluster_core.common.reports.activity import ClientInfo, RunningTransaction, Termination
+from cluster_core.common.reports.deployment import Deployment
+from cluster_core.common.reports.statement_statistics import StatementStatistics
+from cluster_core.common.reports.statement_usage import Usage
+from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.change_log import SnapshotChangeLog
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog

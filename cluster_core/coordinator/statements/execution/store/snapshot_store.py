@@ -6,7 +6,7 @@ from collections.abc import (
     Iterable,
 )
 
-from cluster_core.common.time_slice import TimeSlice, in_slices
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
 from cluster_core.coordinator.statements.execution.store.batching import StoreBatching
 from cluster_core.coordinator.statements.execution.store.schema import StoreSchema
 from cluster_core.coordinator.statements.execution.store.services import StoreServices

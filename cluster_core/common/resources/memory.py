@@ -29,8 +29,15 @@ from contextlib import suppress
 from math import inf
 from typing import Final, Literal, NamedTuple, Protocol, get_args
 
-from cluster_core.common.metrics import MemoryMetrics
-from cluster_core.common.tenants import OWNER, Owner, Shortages, Tenant, dominant, fits_reserve
+from cluster_core.common.reports.metrics import MemoryMetrics
+from cluster_core.common.resources.tenants import (
+    OWNER,
+    Owner,
+    Shortages,
+    Tenant,
+    dominant,
+    fits_reserve,
+)
 from cluster_core.errors import Overloaded, TooLarge
 
 __all__ = [

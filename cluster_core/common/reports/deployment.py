@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from cluster_core.common.activity import ClientInfo
+from cluster_core.common.reports.activity import ClientInfo
 
 __all__ = ["COMPATIBLE_VERSION", "Administration", "Deployment", "Setting"]
 

@@ -23,7 +23,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
-from cluster_core.common.status import TaskStatus
+from cluster_core.common.reports.status import TaskStatus
 from cluster_core.errors import StorageDamaged
 
 __all__ = ["Supervisor", "is_crash", "report_failure", "spawn"]

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from cluster_core.common.status import BackupJobStatus, PartitionsStatus, TaskStatus
+from cluster_core.common.reports.status import BackupJobStatus, PartitionsStatus, TaskStatus
 
 __all__ = [
     "BUCKETS_S",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.common import versions
+from cluster_core.common.versioning import versions
 
 UNRECORDED: Final = 0
 

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.activity import DATABASE
+from cluster_core.common.reports.activity import DATABASE
 from cluster_core.errors import Overloaded
 
 __all__ = [

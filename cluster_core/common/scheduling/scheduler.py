@@ -24,7 +24,7 @@ from contextvars import ContextVar
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from cluster_core.common.tenants import OWNER
+from cluster_core.common.resources.tenants import OWNER
 
 __all__ = [
     "LOCK_HOLDERS",

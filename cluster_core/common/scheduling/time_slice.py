@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import islice
 from typing import TypeVar
 
-from cluster_core.common.scheduler import Scheduler, give_way, lose_priority, scheduler
+from cluster_core.common.scheduling.scheduler import Scheduler, give_way, lose_priority, scheduler
 
 __all__ = ["TimeSlice", "in_chunks", "in_slices"]
 

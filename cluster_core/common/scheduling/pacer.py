@@ -15,8 +15,13 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Final
 
-from cluster_core.common.deadlines import part_way
-from cluster_core.common.scheduler import LOCK_HOLDERS, give_way, lose_priority, scheduler
+from cluster_core.common.scheduling.deadlines import part_way
+from cluster_core.common.scheduling.scheduler import (
+    LOCK_HOLDERS,
+    give_way,
+    lose_priority,
+    scheduler,
+)
 
 __all__ = ["EVALUATION_REST", "Pacer", "paced_until"]
 

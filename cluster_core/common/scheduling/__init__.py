@@ -1,0 +1,1 @@
+"""Work on the one event loop: deadlines, cancellation, priorities and supervision."""
