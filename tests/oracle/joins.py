@@ -1,7 +1,8 @@
 """Corpus: random reads and writes on a graph that is large enough for the cache and hash joins.
 
 Only the first clause of a statement scans. Each later one starts at a known node or joins by value,
-which keeps the number of rows near that of the nodes. Writes are read back, and then rolled back.
+which keeps the number of rows near that of the nodes. A join on a property uses the cache's value
+index, and one on an expression a hash table. Writes are followed by a read, and then rolled back.
 """
 
 from __future__ import annotations
@@ -43,11 +44,14 @@ _SCANS: Final = """
     MATCH (?n#label), (?m#label) WHERE «?n.age = ?m.«age¦id»¦?n.name = ?m.name¦?n.id = ?m.id + 1
     …¦?n.born = ?m.born AND ?n.city = ?m.city¦toFloat(?n.id) = ?m.age¦?n.id IN [?m.age, ?m.id]»
     …;«¦ AND #bool»
+    MATCH (?n#label), (?m#label) WHERE «?n.age + 1 = ?m.id - 1¦toLower(?n.name) = toLower(?m.name)
+    …¦?n.id * 2.0 = ?m.age / 2¦[?n.age, ?n.city] = [?m.age, ?m.city]»;«¦ AND #bool»
     MATCH (?n#label)-[?r#type]->(), (?m#label) WHERE ?r.id = ?m.«id¦age»;«¦ AND #bool»
     UNWIND range(0, 150) AS ?i #optional MATCH (?n:Person {«id¦age»: ?i});#where
 """
 _JOINS: Final = """
     #optional MATCH (?n#label) WHERE ?n.«id¦age» = #value;«¦ AND #bool»
+    #optional MATCH (?n#label) WHERE «?n.id - 1¦?n.age * 2¦toFloat(?n.id)» = #value;«¦ AND #bool»
     #optional MATCH (?n#label {name: «@str¦@node.name»});#where
     #optional MATCH (?n#label) WHERE ?n.id IN [#value, #value]«¦ OR ?n.age = @node.id»
     #optional MATCH (?n)-[?r#type {id: #value}]-«>¦»(?m#label)
