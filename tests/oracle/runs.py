@@ -33,7 +33,8 @@ def record(cases: Sequence[Case], recording: Recording) -> None:
         connected(server.url) as database,
     ):
         for case in _by_graph(new, "Neo4j"):
-            recording.put(case, database.run(case))
+            if not _is_answered(recording.get(case)):  # another run may have asked meanwhile
+                recording.put(case, database.run(case))
 
 
 def _is_answered(outcome: Outcome | None) -> bool:
