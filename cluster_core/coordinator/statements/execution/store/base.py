@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import (
-    Callable,
-)
+from collections.abc import Callable
 
 from cluster_core.common.versioning.versions import CLAIMS
 from cluster_core.coordinator.statements.activity.registry import Activity
@@ -14,9 +12,7 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.execution.deletion import Deletion
 from cluster_core.coordinator.statements.execution.graph_catalog import AttemptCatalog
 from cluster_core.coordinator.statements.execution.schema import Schema
-from cluster_core.coordinator.statements.reads.snapshot_reader import (
-    SnapshotReader,
-)
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.writes.cid_assignment import CidAssigner, Origin
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.edge_uniqueness import EdgeUniqueness
@@ -26,10 +22,7 @@ from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.writes.write_memory import MemoryAccount
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.notifications import Notification
-from cluster_core.cypher.store import (
-    BatchOutcome,
-    BatchWork,
-)
+from cluster_core.cypher.store import BatchOutcome, BatchWork
 from cluster_core.graph.evaluation.node_usage import NodeUsage, union
 
 __all__ = ["InnerTransaction", "StoreBase"]
@@ -106,14 +99,6 @@ class StoreBase:
         if tracker is None or self._context.router.cluster_version() < CLAIMS:
             return None
         return union(tracker.usage, self.changes.assigned)
-
-    def report_to(self, activity: Activity) -> None:
-        """Make this the store of the current attempt of ``activity``."""
-        self.activity = activity
-        activity.track(
-            lambda: (self.scanned, len(self.changes.touched)),
-            lambda: self.snapshot_reader.is_stalled,
-        )
 
     def _begin_side_effect(self) -> None:
         self._begin_unrepeatable()

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import (
-    Iterable,
-    Sequence,
-)
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from cluster_core.columns.files.data_file import CacheFailed
@@ -16,9 +13,7 @@ from cluster_core.columns.tables.statistics import CacheStatistics
 from cluster_core.common.scheduling.deadlines import left_ms
 from cluster_core.coordinator.statements.execution.scatter import FragmentClient
 from cluster_core.coordinator.statements.execution.store.reads import StoreReads, with_own_ends
-from cluster_core.coordinator.statements.results import (
-    with_elements,
-)
+from cluster_core.coordinator.statements.results import with_elements
 from cluster_core.coordinator.statements.writes.cache_overlay import overlay_of
 from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.cypher.functions.apoc.virtual import is_virtual

@@ -2,30 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    AsyncGenerator,
-    Callable,
-    Iterable,
-    Iterator,
-    Sequence,
-)
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, cast
 
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.types import Digest, EntityId
+from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.coordinator.statements.execution.store.base import StoreBase
-from cluster_core.coordinator.statements.reads.snapshot_reader import (
-    KINDS,
-)
+from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS
 from cluster_core.cypher.ids import integer_id
-from cluster_core.cypher.store import (
-    IndexQuery,
-    Links,
-    Of,
-    Search,
-)
+from cluster_core.cypher.store import IndexQuery, Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.scan.plan import Direction, OrderBy
@@ -37,6 +25,14 @@ class StoreReads(StoreBase):
     @property
     def scanned(self) -> int:
         return self._scanned_before + self.snapshot_reader.scanned
+
+    def report_to(self, activity: Activity) -> None:
+        """Make this the store of the current attempt of ``activity``."""
+        self.activity = activity
+        activity.track(
+            lambda: (self.scanned, len(self.changes.touched)),
+            lambda: self.snapshot_reader.is_stalled,
+        )
 
     def scan(
         self, search: Search, *, first: int = 1_000, order: OrderBy | None = None

@@ -2,21 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    Collection,
-    Sequence,
-)
+from collections.abc import Collection, Sequence
 
 from cluster_core.common.types import name_of
 from cluster_core.coordinator.statements.execution.schema import build_progress
 from cluster_core.coordinator.statements.execution.store.cache_access import StoreCacheAccess
 from cluster_core.cypher.notifications import unreachable_servers
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import (
-    GraphStatistics,
-    Index,
-    IndexUse,
-)
+from cluster_core.cypher.store import GraphStatistics, Index, IndexUse
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.records import EDGE, VERTEX
 

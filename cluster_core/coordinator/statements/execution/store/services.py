@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    AsyncGenerator,
-    AsyncIterable,
-    Mapping,
-    Sequence,
-)
+from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
 
 from cluster_core.common.reports.activity import ClientInfo, RunningTransaction, Termination
 from cluster_core.common.reports.deployment import Deployment

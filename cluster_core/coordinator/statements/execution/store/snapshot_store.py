@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    Iterable,
-)
+from collections.abc import Iterable
 
 from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
 from cluster_core.coordinator.statements.execution.store.batching import StoreBatching
 from cluster_core.coordinator.statements.execution.store.schema import StoreSchema
 from cluster_core.coordinator.statements.execution.store.services import StoreServices
 from cluster_core.coordinator.statements.execution.store.writes import StoreWrites
-from cluster_core.coordinator.statements.reads.snapshot_reader import (
-    PAGE_MAX,
-)
+from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX
 from cluster_core.coordinator.statements.results import (
     are_scalars,
     element_of,
