@@ -45,7 +45,7 @@ _SCANS: Final = """
     …¦?n.born = ?m.born AND ?n.city = ?m.city¦toFloat(?n.id) = ?m.age¦?n.id IN [?m.age, ?m.id]»
     …;«¦ AND #bool»
     MATCH (?n#label), (?m#label) WHERE «?n.age + 1 = ?m.id - 1¦toLower(?n.name) = toLower(?m.name)
-    …¦?n.id * 2.0 = ?m.age / 2¦[?n.age, ?n.city] = [?m.age, ?m.city]»;«¦ AND #bool»
+    …¦?n.id * 2.0 = ?m.age / 2¦[?n.id / 6, ?n.id % 2] = [?m.id / 6, ?m.id % 3]»;«¦ AND #bool»
     MATCH (?n#label)-[?r#type]->(), (?m#label) WHERE ?r.id = ?m.«id¦age»;«¦ AND #bool»
     UNWIND range(0, 150) AS ?i #optional MATCH (?n:Person {«id¦age»: ?i});#where
 """
