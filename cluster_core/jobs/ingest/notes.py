@@ -43,6 +43,7 @@ __all__ = [
 NOTES_BYTES_MAX: Final = 256 << 10
 """The notes are part of the job, which is written to the meta log every second."""
 
+_SET_PASSWORD: Final = "SET PASSWORD $password CHANGE NOT REQUIRED"
 _PRIVILEGES: Final = {
     "access": ("ACCESS", "DATABASE"),
     "read": ("MATCH {*}", "GRAPH"),
@@ -147,7 +148,9 @@ def _differences(
 
 
 def _during(span: Span) -> str:
-    return f"between {rfc3339(span.after or 0)} and {rfc3339(span.upto)}; if that was too late"
+    return (
+        f"between {rfc3339(span.after or 0)} and {rfc3339(span.upto)}; if after the restored moment"
+    )
 
 
 def _index_fact(database: str, definition: IndexDefinition) -> _Fact:
@@ -175,7 +178,7 @@ def _facts(credentials: Credentials) -> Iterator[_Fact]:
             yield _fact(f"the role {role.name}", f"CREATE ROLE {name}", f"DROP ROLE {name}")
     for user in accounts.users:
         subject, name = f"the user {user.name}", f"USER {quoted(user.name)}"
-        yield _fact(subject, f"CREATE {name} SET PASSWORD $password", f"DROP {name}")
+        yield _fact(subject, f"CREATE {name} {_SET_PASSWORD}", f"DROP {name}")
         if user.is_suspended:
             status = f"ALTER {name} SET STATUS"
             yield _fact(f"the suspension of {subject}", f"{status} SUSPENDED", f"{status} ACTIVE")
@@ -213,11 +216,11 @@ def _fact(subject: str, add: str, remove: str) -> _Fact:
 
 
 def _set_password(user: str) -> str:
-    return _cypher(f"ALTER USER {quoted(user)} SET PASSWORD $password")
+    return _cypher(f"ALTER USER {quoted(user)} {_SET_PASSWORD}")
 
 
 def _cypher(statement: str, database: str = "") -> str:
     options = ("--database", database) if database else ()
-    needs_password = statement.endswith(" $password")
+    needs_password = statement.endswith(_SET_PASSWORD)
     command = shlex.join(["kotoba", *options, "cypher", statement])
     return command + ' --param password="$PASSWORD"' * needs_password

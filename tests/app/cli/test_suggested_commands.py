@@ -3,6 +3,9 @@
 import msgspec
 import pytest
 
+from cluster_core.catalog.credentials import Accounts, User
+from cluster_core.common.reports.status import RestoreNote
+from cluster_core.common.security.passwords import hash_password
 from cluster_core.jobs.ingest.job import IngestJob
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -65,3 +68,14 @@ def test_a_restore_that_leaves_data_open_warns_and_succeeds(
     status = IngestJob(1, state="done", is_unprotected=is_unprotected).status()
     respx_mock.route().respond(json=msgspec.to_builtins(status))
     assert ("--with-keys" in kotoba("restore /backups --json").err) == is_unprotected
+
+
+def test_a_restore_that_revokes_its_own_credentials_succeeds_with_its_notes(kotoba, respx_mock):
+    note = RestoreNote("ada is suspended", "kotoba cypher 'RETURN 1'")
+    users = Accounts((User("ada", hash_password("ada's password", bytes(16), 1)),))
+    status = IngestJob(1, cluster="c1", accounts=users, notes=(note,)).status()
+    respx_mock.post().respond(json=msgspec.to_builtins(status))
+    respx_mock.get().respond(401, json={"code": "unauthorized", "detail": "suspended"})
+    output = kotoba("restore /backups")
+    assert "refuses these credentials" in output.err
+    assert f"note: ada is suspended\n  {SAME} cypher 'RETURN 1'\n" in output.out

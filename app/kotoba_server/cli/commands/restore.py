@@ -83,9 +83,13 @@ def _watched(url: str, status: Status) -> Status:
     try:
         return asyncio.run(poll())
     except CommandFailed as error:
-        if not (status["api_keys"] and not credentials() and str(error).startswith("unauthorized")):
+        if not (status["api_keys"] and str(error).startswith("unauthorized")):
             raise
-        # The last step restores the API keys and users, which locks out an anonymous client.
+        # The last step restores the API keys and users, which locks out a client without them.
+        if credentials():
+            warn(
+                "the restored cluster refuses these credentials; the notes say if they were revoked"
+            )
         return {**status, "state": "done", "nodes": None, "edges": None}
     except KeyboardInterrupt:
         why = f"interrupted; the restore goes on, and {program()} restore --watch shows it"
@@ -115,7 +119,7 @@ def _print(status: Status, *, as_json: bool) -> None:
 def _status_line(status: Status) -> str:
     match status["state"]:
         case "done" if status["nodes"] is None:
-            return "the cluster is open to clients with one of these API keys"
+            return "the cluster is open to these users and API keys"
         case "done":
             return f"opened with {counts_of(status)}, as of {_moment(status)}"
         case "given_up" if database() is not None:
