@@ -6,7 +6,8 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import history, store
+from cluster_core.coordinator.statements.execution import history
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.runtime.cached.scans import CachedScan
 from cluster_core.cypher.runtime.operators import joins
@@ -61,7 +62,7 @@ def node(nodes):
 @pytest.fixture(autouse=True, params=["cache", "store"])
 def source(request, monkeypatch):
     for name in ("CACHED_COST_MIN", "TRACKED_COST_MIN"):
-        monkeypatch.setattr(store, name, 0 if request.param == "cache" else float("inf"))
+        monkeypatch.setattr(cache_access, name, 0 if request.param == "cache" else float("inf"))
     return request.param
 
 

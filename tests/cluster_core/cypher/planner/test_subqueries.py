@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.coordinator.statements.execution import store
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.planner import patterns, queries
 from cluster_core.cypher.runtime import grouping
@@ -101,7 +101,7 @@ async def node(request):
     knows = [[0, 7], [0, 7], [7, 7]]
     knows += ([source, random.randrange(PEOPLE)] for source in [*range(PEOPLE)] * 3)
     config = ClusterConfig(partition_count=1, storage=STORAGES[request.param])
-    with patch.multiple(store, CACHED_COST_MIN=0, PATIENCE_S_MIN=30):
+    with patch.multiple(cache_access, CACHED_COST_MIN=0, PATIENCE_S_MIN=30):
         async with single_node(config) as node:
             await rows_of(node, "CREATE CONSTRAINT FOR (p:Person) REQUIRE p.id IS UNIQUE")
             await rows_of(
