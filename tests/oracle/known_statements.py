@@ -196,6 +196,14 @@ def _uses_merged_variable(difference: Difference) -> bool:
     return bool(name and re.search(own_pattern % name[1], difference.statement.text))
 
 
+def _drops_distinct(difference: Difference) -> bool:
+    """Neo4j's pruning expansion replaces this ``DISTINCT``, so its rows may only be repeated."""
+    theirs, ours = (Counter(map(repr, it.rows)) for it in (difference.neo4j, difference.kotoba))
+    subquery = r"CALL [^{]*{ MATCH [^{}]*\*[\d.]*\][^{}]* RETURN DISTINCT [^{}]*ORDER BY"
+    has_form = re.search(subquery, difference.statement.text) is not None
+    return has_form and theirs.keys() == ours.keys() and theirs > ours
+
+
 def _reads_unfinished_set(difference: Difference) -> bool:
     """Neo4j returns a counter before later rows have incremented it."""
     increment = r"SET (\w+)\.(\w+) = \S*\1\.\2\S*(?: 0\))? \+ 1.* \1 \{\.\*"
@@ -253,6 +261,7 @@ _is_restricted = _when(neo4j="|".join(_RESTRICTIONS))
 KNOWN: Final = (
     Known("Leniency", "accepted", _is_restricted),
     Known("Faults of Neo4j", "rows", _reads_unfinished_set),
+    Known("Faults of Neo4j", "rows", _drops_distinct),
     Known("Leniency", "accepted", _when(text=r"(COUNT|COLLECT|EXISTS) {", neo4j="inside of aggr")),
     Known("Faults of Neo4j", "accepted", _loses_import),
     Known("Notifications", "notifications", _lacks_advice),
