@@ -42,8 +42,11 @@ _RULES: Final = RULES | {
 }
 _LOSES_PATHS: Final = re.compile(
     r"ACYCLIC \S+\{0,\d+\}\(\w+\)-(?:(?! NEXT ).)* (DISTINCT|UNION(?! ALL)) "
+    r"|SHORTEST (\d+ )?ACYCLIC (GROUPS )?\([^()]*\)-\S*\*\("
 )
-"""Where duplicates do not matter, Neo4j loses the acyclic paths that skip a repetition."""
+"""Under a selector, or where duplicates do not matter, Neo4j loses the acyclic paths that skip a
+repetition.
+"""
 _SEARCH: Final = (
     "«¦UNWIND [1, 2] AS t ¦MATCH (d {id: 3}) »«OPTIONAL ¦¦»MATCH (d«¦:Memo¦ {tenant: 1}»)«¦¦-->()» "
     "SEARCH d IN (VECTOR INDEX near FOR [1.0, «0.0¦0.51¦-3.0»]«¦ WHERE «d.tenant «=¦<¦>=» «1¦2.0¦"
