@@ -1,1 +1,1 @@
-"""What a server reports of itself: status, metrics, traces and running statements."""
+"""A server's reports of itself: status, metrics, traces and running statements."""
