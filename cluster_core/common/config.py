@@ -71,13 +71,17 @@ class SettingSpec(NamedTuple):
     """Empty if the setting is named like its field."""
     bounds: dict[str, Any]
     """``ge``, ``gt`` and ``le``. The server checks them; a program may pass any value."""
+    budget_divisor: int = 0
+    """If not 0, a server raises the default to its memory budget divided by this."""
 
 
-def _setting(default: T, subject: Subject, name: str = "", **bounds: int) -> T:
+def _setting(
+    default: T, subject: Subject, name: str = "", budget_divisor: int = 0, **bounds: int
+) -> T:
     """Declare a field that operators can set. An integer is at least 1 unless ``ge`` is given."""
     if type(default) is int:
         bounds = {"ge": 1, **bounds}
-    spec = SettingSpec(subject, name, bounds)
+    spec = SettingSpec(subject, name, bounds, budget_divisor)
     return field(default=default, metadata={"setting": spec})
 
 
@@ -304,8 +308,12 @@ class LimitConfig:
     """Maximum changes that a partition prepares in one step of a large Cypher transaction."""
     segment_bytes_max: int = _setting(1 << 20, Subject.TRANSACTIONS, ge=1_024, le=4 << 20)
     """Bytes of changes after which such a step ends."""
-    detach_edges_max: int = _setting(2_000_000, Subject.TRANSACTIONS, le=100_000_000)
-    """Maximum edges that are deleted together with a node (detach)."""
+    detach_edges_max: int = _setting(
+        2_000_000, Subject.TRANSACTIONS, budget_divisor=2_048, le=100_000_000
+    )
+    """Maximum edges that are deleted together with a node (detach).
+
+    By default their deletions fit the tail of the column cache."""
     transaction_detach_edges_max: int = _setting(10_000, Subject.TRANSACTIONS, le=10_000)
     """Like detach_edges_max, for a deletion inside a JSON transaction. Cypher deletes the edges of
     a larger node in chunks.
@@ -340,17 +348,22 @@ class LimitConfig:
     """Maximum size as sent of a Cypher response, or of one part of a streamed one.
 
     Separate from the limit on the result, because one node can appear in a million rows."""
-    cypher_parameter_bytes_max: int = _setting(512 << 20, Subject.MEMORY, ge=1 << 20)
+    cypher_parameter_bytes_max: int = _setting(
+        512 << 20, Subject.MEMORY, budget_divisor=16, ge=1 << 20
+    )
     """Maximum memory for the parameters of all large Cypher requests at this server.
 
     Counts them as received and as decoded."""
-    transaction_memory_bytes_max: int = _setting(2 << 30, Subject.MEMORY, ge=1 << 20)
+    transaction_memory_bytes_max: int = _setting(
+        2 << 30, Subject.MEMORY, budget_divisor=4, ge=1 << 20
+    )
     """Maximum memory of all large Cypher write transactions at this server."""
-    cypher_memory_bytes_max: int = _setting(256 << 20, Subject.MEMORY, ge=1 << 20)
+    cypher_memory_bytes_max: int = _setting(256 << 20, Subject.MEMORY, budget_divisor=8, ge=1 << 20)
     """Memory of one Cypher statement for sorting, grouping, searching and writing. All statements
-    of a server together may use four times as much.
+    of a server together may use four times as much, and so may a graph algorithm unless this is
+    set.
 
-    The default is about a million rows."""
+    The lowest default is about a million rows."""
     inflight_requests_max: int = _setting(4_096, Subject.CONCURRENCY)
     """Maximum writes in flight; more get 503 overloaded."""
     inflight_reads_max: int = _setting(256, Subject.CONCURRENCY)
@@ -502,6 +515,9 @@ class ClusterConfig:
     memory_bytes_max: int | None = None
     """The total of the memory budget (``common/resources/memory.py``). With None, only the limits
     of its shares apply."""
+    algorithms_use_free_memory: bool = False
+    """A statement that runs a graph algorithm may take what is free of the memory of all
+    statements, instead of ``cypher_memory_bytes_max``."""
     raft: RaftConfig = field(default_factory=RaftConfig)
     membership: MembershipConfig = field(default_factory=MembershipConfig)
     replication: ReplicationConfig = field(default_factory=ReplicationConfig)

@@ -84,6 +84,7 @@ _CHARACTERS_MIN: Final = 250
 """The least size that a cached program is counted with."""
 _LIFTED_DIVISOR: Final = 10
 """A lifted literal takes so many times less time and memory than a parsed one."""
+_ALGORITHMS: Final = ("algo.", "gds.")
 _DYNAMIC: Final = "\0dynamic"
 
 
@@ -243,6 +244,7 @@ class _QueryProgram:
         self.limits = limits
         self._mode = mode
         self._query, self._info = bind_statement(query)
+        self._runs_algorithm = any(it.name.startswith(_ALGORITHMS) for it in self._info.procedures)
         self.columns = tuple(self._query.columns)
         self.review = review(query, self._info, text)
         starts_with_only_write = self._query.writes and self._starts_with_only_write()
@@ -330,9 +332,10 @@ class _QueryProgram:
             return await self._explain(store, stats, parameters) or await run_keeping(self.sites)
         plan = await self._plan(stats)
         stream = stream and self.access == "read" and bool(columns)
-        start = partial(
-            ExecutionContext, store, parameters, function_context, governor, self.limits
+        bounds = (
+            governor.for_algorithm(self.limits) if self._runs_algorithm else (governor, self.limits)
         )
+        start = partial(ExecutionContext, store, parameters, function_context, *bounds)
         run, may_scatter = start(), True
         cost = await self._cost_for_cache(store, stats, plan)
         overlaid = await self._overlaid(store, stats, plan) if plan.savings else ()

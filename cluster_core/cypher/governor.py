@@ -31,6 +31,10 @@ class ResourceGovernor:
     memory: MemoryBudget = field(default_factory=MemoryBudget)
     has_threads: bool = True
     """False in the simulator, where a slow regular expression is matched inline."""
+    pools_algorithms: bool = False
+    """A graph algorithm may take what is free of the memory of all statements."""
+    is_pooled: bool = False
+    """The limit of this statement is that of all statements."""
     depth: int = 0
     """The number of statements that are waiting for this one, which is their dynamic Cypher."""
     outer_bytes: int = 0
@@ -43,9 +47,16 @@ class ResourceGovernor:
             raise TooLarge(detail, limit=NESTING_MAX)
         return replace(self, depth=self.depth + 1, outer_bytes=self.outer_bytes + held_bytes)
 
+    def for_algorithm(self, limits: LimitConfig) -> tuple[ResourceGovernor, LimitConfig]:
+        """Return the governor and the limits of a statement that runs a graph algorithm."""
+        if self.is_pooled or not self.pools_algorithms:
+            return self, limits
+        together = LARGEST_AT_ONCE * limits.cypher_memory_bytes_max
+        return replace(self, is_pooled=True), replace(limits, cypher_memory_bytes_max=together)
+
     def reserve(self, limits: LimitConfig) -> Reservation:
         """Return an empty reservation for one statement."""
-        together = LARGEST_AT_ONCE * limits.cypher_memory_bytes_max
+        together = limits.cypher_memory_bytes_max * (1 if self.is_pooled else LARGEST_AT_ONCE)
         return self.memory.reserve(
             "statements", ceiling=Ceiling("cypher_memory_bytes_max", together)
         )

@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from cluster_core.columns.pool import CachePool
-from cluster_core.common.config import LimitConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.common.resources.tenants import Slots
 from cluster_core.coordinator.statements.activity.admission import Admission
@@ -20,7 +20,8 @@ __all__ = ["Budgets"]
 
 
 class Budgets:
-    def __init__(self, limits: LimitConfig, memory: MemoryBudget, *, has_threads: bool) -> None:
+    def __init__(self, config: ClusterConfig, memory: MemoryBudget, *, has_threads: bool) -> None:
+        limits = config.limits
         self.queries: Final = Slots(
             "inflight_reads_max",
             limits.inflight_reads_max,
@@ -36,7 +37,9 @@ class Budgets:
             memory.shortages,
         )
         self.admission: Final = Admission(limits, memory.shortages)
-        self.governor: Final = ResourceGovernor(memory, has_threads)
+        self.governor: Final = ResourceGovernor(
+            memory, has_threads, config.algorithms_use_free_memory
+        )
         self.column_caches: Final = CachePool()
         self.search_memories: Final[list[SearchMemory]] = []
         self._has_threads = has_threads

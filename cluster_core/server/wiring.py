@@ -382,7 +382,7 @@ class Subsystems(ABC):
     def _wire_databases(self, meta: MetaGroup) -> None:
         """Open the default database, whose reads the approval of store repairs depends on."""
         self.budgets = Budgets(
-            self.config.limits, self.memory, has_threads=self.search_runtime.has_threads
+            self.config, self.memory, has_threads=self.search_runtime.has_threads
         )
         self.column_metrics = ColumnCacheMetrics()
         self.search_metrics = SearchMetrics()

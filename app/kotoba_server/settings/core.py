@@ -43,9 +43,10 @@ DEFAULTS: Final = ClusterConfig()
 _Section = TypeVar("_Section")
 
 
-def setting_field(default: Any, subject: Subject, **arguments: Any) -> Any:
+def setting_field(default: Any, subject: Subject, budget_divisor: int = 0, **arguments: Any) -> Any:
     """Return the pydantic field of a setting. ``arguments`` are those of ``Field``."""
-    return Field(default, json_schema_extra={"subject": subject}, **arguments)
+    extra: Any = {"subject": subject, "budget_divisor": budget_divisor}
+    return Field(default, json_schema_extra=extra, **arguments)
 
 
 def description_of(field: FieldInfo) -> str:
@@ -89,7 +90,11 @@ def _settings_in(section: Any, prefix: str = "") -> Iterator[_CoreSetting]:
             if get_origin(kind) is tuple:
                 kind = Annotated[kind, NoDecode]  # A variable holds a comma-separated list.
             text = _DOCSTRINGS[type(section).__name__, field.name]
-            info = setting_field(default, spec.subject, description=text, **spec.bounds)
+            if divisor := spec.budget_divisor:
+                first, *rest = text.partition("\n\n")
+                note = f" The default rises to --memory-bytes-max / {divisor}."
+                text = "".join((first, note, *rest))
+            info = setting_field(default, spec.subject, divisor, description=text, **spec.bounds)
             yield _CoreSetting(spec.name or field.name, prefix + field.name, (kind, info))
 
 

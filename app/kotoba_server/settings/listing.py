@@ -24,7 +24,7 @@ def listed_settings(settings: NodeSettings) -> list[Setting]:
     return [
         Setting(
             name,
-            _text(getattr(settings, name)),
+            _text(settings.value_of(name)),
             _text(field.default),
             description_of(field),
             name in settings.model_fields_set,

@@ -10,7 +10,12 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from cluster_core.common.config import CYPHER_LIMITS, MEMORY_BYTES_MIN, ClusterConfig, Subject
+from cluster_core.common.config import (
+    CYPHER_LIMITS,
+    MEMORY_BYTES_MIN,
+    ClusterConfig,
+    Subject,
+)
 from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import PREFIX, key_in, variable_of
 from kotoba_server.settings.core import (
@@ -318,6 +323,15 @@ class NodeSettings(CoreSettings, _ProcessSettings):
             return self.search_index_bytes_max
         return self.memory_bytes // 4
 
+    def value_of(self, name: str) -> Any:
+        """Return the value of a setting, whose default may follow the memory budget."""
+        field = type(self).model_fields[name]
+        extra: Any = field.json_schema_extra
+        if name in self.model_fields_set or not (divisor := extra["budget_divisor"]):
+            return getattr(self, name)
+        ceilings = (rule.le for rule in field.metadata if hasattr(rule, "le"))
+        return min([max(field.default, self.memory_bytes // divisor), *ceilings])
+
     def given(self) -> dict[str, Any]:
         """Return the explicitly set values, from which equal settings can be loaded."""
         read = {name for name in _SECRETS if getattr(self, f"{name}_file")}
@@ -332,10 +346,12 @@ class NodeSettings(CoreSettings, _ProcessSettings):
 
     def cluster_config(self) -> ClusterConfig:
         """Build the configuration of the database core."""
-        values = {setting.path: getattr(self, setting.name) for setting in CORE_SETTINGS}
+        values = {setting.path: self.value_of(setting.name) for setting in CORE_SETTINGS}
         for name, (general, _) in CYPHER_LIMITS.items():
             if general in self.model_fields_set and name not in self.model_fields_set:
                 values[f"limits.{name}"] = getattr(self, general)
+        is_set = "cypher_memory_bytes_max" in self.model_fields_set
+        values["algorithms_use_free_memory"] = not is_set
         values["memory_bytes_max"] = self.memory_bytes
         values["storage.column_cache_bytes_max"] = self.column_cache_bytes
         values["storage.search_index_bytes_max"] = self.search_index_bytes

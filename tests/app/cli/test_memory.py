@@ -10,10 +10,12 @@ from contextlib import closing
 
 import pytest
 
+from cluster_core.cypher.governor import ResourceGovernor
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from kotoba_server.daemon.multi_process import nodes_of
 from kotoba_server.daemon.process_memory import ProcessMemory
 from kotoba_server.settings import NodeSettings, SettingError, load_settings, memory
+from kotoba_server.settings.listing import listed_settings
 from tests.prerequisites import missing
 
 PHYSICAL = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
@@ -131,3 +133,32 @@ def test_the_servers_of_a_local_cluster_share_the_default(monkeypatch, name, giv
         cluster.start("node1")
         node.process.wait(10)
         assert node.log_tail() == budget
+
+
+@pytest.mark.parametrize(
+    ("given", "statement", "algorithm", "transactions", "detached"),
+    [
+        ({"memory_bytes_max": GIB}, GIB // 4, GIB, 2 * GIB, 2_000_000),
+        ({"memory_bytes_max": 16 * GIB}, 2 * GIB, 8 * GIB, 4 * GIB, 8 << 20),
+        ({"memory_bytes_max": 512 * GIB}, 64 * GIB, 256 * GIB, 128 * GIB, 100_000_000),
+        (
+            {"memory_bytes_max": 16 * GIB, "cypher_memory_bytes_max": GIB // 4},
+            *(GIB // 4, GIB // 4, 4 * GIB, 8 << 20),
+        ),
+    ],
+    ids=["never lower", "scaled", "within bounds", "set to the lowest default"],
+)
+def test_default_limits_follow_the_budget(given, statement, algorithm, transactions, detached):
+    settings = load_settings(NodeSettings, given)
+    limits = (config := settings.cluster_config()).limits
+    governor = ResourceGovernor(pools_algorithms=config.algorithms_use_free_memory)
+    pooled, raised = governor.for_algorithm(limits)
+    assert (limits.cypher_memory_bytes_max, raised.cypher_memory_bytes_max) == (
+        statement,
+        algorithm,
+    )
+    assert pooled.reserve(raised).ceiling == governor.reserve(limits).ceiling
+    assert limits.transaction_memory_bytes_max == transactions
+    assert limits.detach_edges_max == detached
+    listed = {setting.name: setting.value for setting in listed_settings(settings)}
+    assert listed["cypher_memory_bytes_max"] == str(statement)

@@ -361,6 +361,19 @@ async def test_memory_is_counted_before_the_algorithm_starts(monkeypatch):
             await rows_of(node, "CALL algo.betweenness()")
 
 
+async def test_an_algorithm_may_take_the_memory_of_all_statements():
+    limits = LimitConfig(cypher_memory_bytes_max=1 << 19)
+    config = ClusterConfig(partition_count=1, limits=limits, algorithms_use_free_memory=True)
+    async with single_node(config) as node:
+        await rows_of(node, "UNWIND range(1, 150) AS i CREATE ()-[:R]->()")
+        embed = "CALL algo.fastRP({embeddingDimension: $size}) YIELD node RETURN count(*)"
+        assert await rows_of(node, embed, size=64) == [[300]]
+        with pytest.raises(TooLarge, match="2,097,152"):
+            await rows_of(node, embed, size=256)
+        with pytest.raises(TooLarge, match="too much memory"):
+            await rows_of(node, "UNWIND range(1, 20000) AS i RETURN size(collect(toString(i)))")
+
+
 async def test_a_timeout_and_terminate_stop_an_algorithm(node):
     endless = """CALL algo.pageRank({orientation: 'UNDIRECTED', dampingFactor: 0.999999999999,
         maxIterations: 1000000000000, tolerance: 0})"""
