@@ -14,8 +14,8 @@ import numpy as np
 
 from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.algorithms.traversal import distinct, expand
-from cluster_core.columns.primitives.arrays import EMPTY, Array
+from cluster_core.algorithms.traversal import expand
+from cluster_core.columns.primitives.arrays import EMPTY, Array, distinct
 
 __all__ = ["TooManyPaths", "betweenness", "betweenness_bytes"]
 

@@ -8,11 +8,11 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.algorithms.graph import Csr, EdgeList, compressed, firsts
+from cluster_core.algorithms.graph import Csr, EdgeList, compressed
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps
 from cluster_core.columns.primitives.arrays import Array, cuts, spread
 
-__all__ = ["breadth_first", "breadth_first_bytes", "distinct", "expand"]
+__all__ = ["breadth_first", "breadth_first_bytes", "expand"]
 
 _VISIT_WORK: Final = 5
 
@@ -29,12 +29,6 @@ def expand(lists: Csr, frontier: Array) -> Iterator[tuple[Array, Array, Array]]:
         owners, places = spread(begins[cut], degrees[cut])
         heads = copies[cut].take(owners) + lists.targets.take(places)
         yield frontier[cut].take(owners), heads, places
-
-
-def distinct(states: Array) -> Array:
-    states = np.sort(states)
-    kept: Array = states[firsts(states)]
-    return kept
 
 
 def breadth_first_bytes(graph: EdgeList) -> int:

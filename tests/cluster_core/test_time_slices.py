@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.catalog.schema import key_claims, partition_indexes
 from cluster_core.cluster import KotobaCluster
-from cluster_core.columns.reads import view
+from cluster_core.columns.reads import decoding, view
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements.writes.write_buffer import differences
 from cluster_core.graph.model import blocks, records
@@ -45,7 +45,8 @@ def turns(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     monkeypatch.setattr(blocks, "_typed", counted(blocks._typed))
     monkeypatch.setattr(Date, "__str__", counted(Date.__str__))
-    monkeypatch.setattr(view, "_RUN_WORK", SLICE_WORK)
+    monkeypatch.setattr(view, "RUN_WORK", SLICE_WORK)
+    monkeypatch.setattr(decoding, "RUN_WORK", SLICE_WORK)
     monkeypatch.setattr(key_claims, "BACKFILL_WORK", SLICE_WORK)
     monkeypatch.setattr(partition_indexes, "BACKFILL_WORK", SLICE_WORK)
     return counts

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.arrays import Array, distinct
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import Table
 
@@ -49,8 +49,15 @@ async def key_lists(
         (table, describe or _KeyColumn), partial(_KeyColumn, table.capacity)
     )
     if len(missing := rows[(column.codes.take(rows) == 0) & (rows != 0)]):
-        missing = np.unique(missing)
+        missing = distinct(missing)
         list_of: Callable[[Any], tuple[str, ...]] = describe or tuple
+        async with aclosing(table.scans(table.local(missing))) as scans:
+            async for some, scan in scans:
+                for group in scan.shapes():
+                    column.codes[some.take(group)] = column.code_of(list_of(scan.decode(group[0])))
+                    column.size_bytes += column.codes.itemsize * len(group)
+                await view.spend(len(some) // 4)
+        missing = missing[column.codes.take(missing) == 0]
         runs = view.properties(table, missing) if describe else view.values(table, missing, None)
         async with aclosing(runs):
             async for some, keys in runs:

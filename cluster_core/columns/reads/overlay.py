@@ -28,7 +28,7 @@ import numpy as np
 
 from cluster_core.columns.files.data_file import CacheFailed
 from cluster_core.columns.generation import Sized
-from cluster_core.columns.primitives.arrays import EMPTY, Array, compute
+from cluster_core.columns.primitives.arrays import EMPTY, Array, compute, distinct
 from cluster_core.columns.reads.overlay_tables import Change, OverlayGeneration, OverlayTable
 from cluster_core.columns.reads.traversal import edge_numbers
 from cluster_core.columns.reads.view import Gathered, GraphView, values_in
@@ -132,7 +132,7 @@ class OverlayView(GraphView):
                 entries = np.zeros((3, len(table.changes)), np.int64)
                 self._entries_of[table, name] = entries
             places = rows.take(chosen) - table.own_begin
-            for step in _steps(np.unique(places[entries[0, places] == UNDECODED])):
+            for step in _steps(distinct(places[entries[0, places] == UNDECODED])):
                 entries[:, step] = (await self._gather_own(table, step, name))[1:]
             gathered.tags[chosen], gathered.data[chosen], gathered.rows[chosen] = entries[:, places]
         return gathered

@@ -14,7 +14,7 @@ import numpy as np
 
 from cluster_core.columns.files.pages import zeroed
 from cluster_core.columns.generation import Generation
-from cluster_core.columns.primitives.arrays import Array, Postings, Takes, gather
+from cluster_core.columns.primitives.arrays import Array, Postings, Takes, distinct, gather
 from cluster_core.columns.tables.table import Kind, Kinds, Table
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 from cluster_core.graph.model.values import Value
@@ -141,7 +141,7 @@ class OverlayTable(Table):
         return np.concatenate([self._shared.created(since), self.new()])
 
     def versioned(self) -> Array:
-        return np.union1d(self._shared.versioned(), self.numbers)
+        return distinct(np.concatenate([self._shared.versioned(), self.numbers]))
 
     def ids(self, numbers: Array) -> list[EntityId]:
         ids = super().ids(numbers)

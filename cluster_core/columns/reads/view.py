@@ -37,9 +37,11 @@ from cluster_core.columns.primitives.arrays import (
     Spend,
     compute,
     cuts,
+    distinct,
     enumerated,
     spread,
 )
+from cluster_core.columns.reads.decoding import DECODING_WORK, RUN_WORK, ColumnFiller, decoded_runs
 from cluster_core.columns.reads.foreign import GATHERED_ROWS_MAX, ForeignRows
 from cluster_core.columns.reads.read_log import ReadLog, ReadRecorder
 from cluster_core.columns.reads.scan_order import (
@@ -60,20 +62,16 @@ from cluster_core.columns.tables.properties import (
 from cluster_core.columns.tables.table import Table
 from cluster_core.columns.tables.value_index import IndexPart, ValueIndex
 from cluster_core.common.types import Partition, Timestamp
-from cluster_core.graph.model.blocks import decode_all_properties
 from cluster_core.graph.model.entities import Vertex
-from cluster_core.graph.model.records import all_properties, decode_records
+from cluster_core.graph.model.records import decode_records
 from cluster_core.graph.model.values import Value
-from cluster_core.graph.model.work import SLICE_WORK, record_slices
+from cluster_core.graph.model.work import record_slices
 
 __all__ = ["Gathered", "GraphView", "values_in"]
 
 S = TypeVar("S", bound=Sized)
 _Values = AsyncGenerator[tuple[Array, list[Any]], None]
 
-_DECODING_WORK: Final = 3
-_RUN_WORK: Final = 4 * SLICE_WORK
-"""Each run costs several array operations, so only runs of costly values are cut."""
 _TEXTS_PER_WORK: Final = 5
 _INDEXED_ROW_BYTES: Final = 64
 """The memory for a row while a value index is built."""
@@ -142,8 +140,7 @@ class GraphView:
         self._indexes: dict[Hashable, ValueIndex | None] = {}
         self._names = tuple(names)
         self._columns: dict[tuple[Table, str], PropertyColumn] = {}
-        self._inspected: dict[Table, Array] = {}
-        """Masks of the rows that it has decoded. They lack the names that are still undecoded."""
+        self._fillers: dict[Table, ColumnFiller] = {}
         if gatherer is not None:
             self._foreign = ForeignRows(generation, gatherer, spend)
             self.gathered = gatherer.traffic
@@ -356,7 +353,7 @@ class GraphView:
         all_tags, all_data = column.pages.arrays  # one test of residency serves both
         tags = all_tags.take(rows)
         if tags.min(initial=1) == UNDECODED:
-            missing = np.unique(rows[tags == UNDECODED])
+            missing = distinct(rows[tags == UNDECODED])
             await self._decode(table, missing, name)
             wanted = WantedColumn(table, table.kind.item(int(missing[0])), name, self._names)
             self.generation.count_decoded(wanted, table.local(missing))
@@ -425,25 +422,11 @@ class GraphView:
                 await self._columns[table, other].save(chunk)
 
     async def _fill(self, table: Table, rows: Array, names: Collection[str]) -> dict[str, None]:
-        """Decode ``names``, and the statement's other properties that occur. Return all of them."""
-        filled = dict.fromkeys(names)
         self.generation.file.budget.make_room(VALUE_BYTES * len(rows))
-        if (inspected := self._inspected.get(table)) is None:
-            inspected = self._inspected[table] = np.zeros(table.capacity, np.bool_)
-        elif set(names).issubset(self._names):
-            is_absent = inspected.take(rows)
-            for name in names:
-                self._columns[table, name].fill_nulls(rows[is_absent])
-            rows = rows[~is_absent]
-        async with aclosing(self.properties(table, rows, (*names, *self._names))) as runs:
-            async for some, decoded in runs:
-                present = filter(set[str]().union(*decoded).__contains__, self._names)
-                for other in dict.fromkeys((*names, *present)):
-                    (await self._column(table, other)).fill(some, [it.get(other) for it in decoded])
-                    filled[other] = None
-                inspected[some] = True
-                await self.spend(len(some))
-        return filled
+        if (filler := self._fillers.get(table)) is None:
+            column_of = partial(self._column, table)
+            filler = self._fillers[table] = ColumnFiller(table, self._names, column_of, self.spend)
+        return await filler.fill(rows, names)
 
     def decoded(self, table: Table, rows: Array, name: str | None) -> _Values:
         """Like :meth:`values`, for a caller that keeps the values in its batches."""
@@ -486,16 +469,11 @@ class GraphView:
         if done < len(rows):
             yield rows[done:], values[done:].tolist()
 
-    async def properties(
+    def properties(
         self, table: Table, rows: Array, wanted: tuple[str, ...] | None = None
     ) -> AsyncGenerator[tuple[Array, list[dict[str, Value]]], None]:
         """Yield local rows in short runs, with the ``wanted`` properties or all."""
-        decode = all_properties if table is self.vertices else decode_all_properties
-        async with aclosing(table.payloads(rows)) as runs:
-            async for some, payloads in runs:
-                for run, work in record_slices(payloads, _RUN_WORK):
-                    yield some[run], list(decode(payloads[run], wanted))
-                    await self.spend(_DECODING_WORK * work)
+        return decoded_runs(table, rows, wanted, self.spend)
 
     async def records(self, numbers: Array, bytes_max: int) -> list[Vertex] | None:
         """Decode vertices. Return None if they exceed that size, or one is foreign or absent."""
@@ -510,9 +488,9 @@ class GraphView:
         written = table.written.take(rows).tolist()
         payloads = [payload async for _, some in table.payloads(rows) for payload in some]
         ids, vertices = table.ids(numbers), []
-        for run, work in record_slices(payloads, _RUN_WORK):
+        for run, work in record_slices(payloads, RUN_WORK):
             vertices += decode_records(ids[run], written[run], payloads[run])
-            await self.spend(_DECODING_WORK * (work - (run.stop - run.start)))
+            await self.spend(DECODING_WORK * (work - (run.stop - run.start)))
         return cast("list[Vertex]", vertices)
 
     # Value indexes.
@@ -555,7 +533,7 @@ class GraphView:
             if index.end == begin:  # or another statement has extended it meanwhile
                 index.tail, index.end = index.tail.extended(local, *entries), end
                 if len(local) < len(rows):
-                    index.pending = np.append(index.pending, np.setdiff1d(rows, local))
+                    index.pending = np.append(index.pending, table.foreign(rows))
         if index.pending.size and len(self._pending(table, index, partitions)):
             async with index.entering:
                 await self._enter(table, index, self._pending(table, index, partitions), name)

@@ -24,7 +24,7 @@ from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import suppress
 from hashlib import blake2b
-from itertools import chain, repeat
+from itertools import chain, count, filterfalse, repeat
 from types import NoneType
 from typing import Any, Final
 
@@ -209,6 +209,13 @@ class PropertyColumn:
                 some = map(values.__getitem__, chosen.tolist())
                 all_data[filled] = self._encoded(tag, filled, some)
 
+    def fill_data(self, rows: Array, tag: int, data: Array) -> None:
+        """Like :meth:`fill`, for numbers or booleans in the form of :attr:`data`."""
+        all_tags, all_data = self.pages.arrays
+        rows, data = rows[is_new := self.undecoded(rows)], data[is_new]
+        all_tags[rows], all_data[rows] = tag, data
+        self._unsaved_bytes += VALUE_BYTES * len(rows)
+
     def fill_nulls(self, rows: Array) -> None:
         """Like :meth:`fill`, for rows that lack the property."""
         self.pages.arrays[0][rows := rows[self.undecoded(rows)]] = NULL
@@ -232,7 +239,9 @@ class PropertyColumn:
         if tag >= ticks.FIRST_TAG:
             return ticks.ticks_of(tag, values)
         if tag == STRING:
-            values = map(self._code_of, values)
+            values = list(values)
+            self._append(list(filterfalse(self.codes.__contains__, dict.fromkeys(values))))
+            values = map(self.codes.__getitem__, values)
         elif tag == TEXT:
             values = map(self._place_of, self._chunks_of(rows).tolist(), map(str.encode, values))
         elif tag in LIST_TAGS:
@@ -248,12 +257,11 @@ class PropertyColumn:
             values = range(first, len(self._objects))
         return np.fromiter(values, np.int64)
 
-    def _code_of(self, text: str) -> int:
-        code = self.codes.setdefault(text, len(self.strings))
-        if code == len(self.strings):
-            self.strings.append(text)
-            self._dictionary_bytes += _STRING_BYTES + text.__sizeof__()
-        return code
+    def _append(self, new: list[str]) -> None:
+        """Add distinct strings to the dictionary."""
+        self.codes.update(zip(new, count(len(self.strings)), strict=False))
+        self.strings.extend(new)
+        self._dictionary_bytes += _STRING_BYTES * len(new) + sum(map(str.__sizeof__, new))
 
     def _chunks_of(self, rows: Array) -> Array:
         return np.where(rows < self._base_end, rows >> pages.CHUNK_BITS, _TAIL)
@@ -306,11 +314,7 @@ class PropertyColumn:
     async def load(self) -> None:
         """Read the saved dictionary. Raises CacheFailed."""
         for extent in self._saved.strings:
-            first, strings = len(self.strings), await self._values_in(extent)
-            self.strings.extend(strings)
-            self.codes.update(zip(strings, range(first, len(self.strings)), strict=True))
-            self._dictionary_bytes += _STRING_BYTES * len(strings)
-            self._dictionary_bytes += sum(map(str.__sizeof__, strings))
+            self._append(await self._values_in(extent))
         for extent in self._saved.objects:
             self._objects += (objects := await self._values_in(extent))
             self._dictionary_bytes += _OBJECT_BYTES * len(objects)

@@ -27,8 +27,9 @@ import numpy as np
 from cluster_core.columns.files.data_file import TRANSFER_BYTES, DataFile, Extent
 from cluster_core.columns.files.manifest import SavedTable
 from cluster_core.columns.files.pages import Paged, Pages
-from cluster_core.columns.primitives.arrays import EMPTY, Array, cuts, gather
+from cluster_core.columns.primitives.arrays import EMPTY, Array, cuts, distinct, gather
 from cluster_core.columns.shard import Homes
+from cluster_core.columns.tables.payload_scan import PayloadScan
 from cluster_core.common.types import ID_BYTES, EntityId, Timestamp
 
 __all__ = [
@@ -56,6 +57,10 @@ _RUN_ROWS: Final = 500
 _RUN_BYTES: Final = 256 << 10
 _RUN_BLOCKS: Final = 64
 """The bounds of one run of payloads, and of the blocks that it is cut from."""
+_SCANNED_ROWS_MIN: Final = 512
+_SCANNED_ROWS_MAX: Final = 8_192
+_SCANNED_BLOCKS: Final = 8
+"""The bounds of a run that is parsed together."""
 _SAVED_ROWS: Final = 20_000
 TAIL_ROW_BYTES: Final = 200
 """A tail row has all its fields, a dictionary entry, and entries in the indexes of the tail."""
@@ -169,6 +174,7 @@ class Table:
         """The kinds that a base entity has left, by deletion or a change of labels."""
         self.relabelled: dict[int, None] = {}
         """The base entities that have had another kind than in the base, other than 0."""
+        self.of_vertices: Final = of_vertices
         self._file = file
         self._saved = saved
         self._run_bounds = [self.base_end]
@@ -209,6 +215,18 @@ class Table:
             if kind:
                 self.relabelled[number] = None
         return number
+
+    def delete_all(self, numbers: Array, begin: Timestamp) -> None:
+        """Like :meth:`append` of a deletion, for each of distinct entities that exist."""
+        rows = np.arange(self.end, end := self.end + len(numbers))
+        self.topology.arrays[0][rows] = self.id.take(numbers)
+        self.begin[rows] = self.heads.arrays[2][rows] = begin
+        self._tail_payloads += [b""] * len(rows)
+        self.tail_bytes += TAIL_ROW_BYTES * len(rows)
+        self.first[rows], self._is_deletion[rows] = numbers, True
+        self.previous[rows] = np.maximum(self.newest.take(numbers), numbers)
+        self.newest[numbers], self.has_updates, self.end = rows, True, end
+        self.left.update(np.unique(self.kind.take(numbers[numbers < self.base_end])).tolist())
 
     def is_deleted(self, number: int) -> bool:
         """True if the newest version is a deletion."""
@@ -261,7 +279,7 @@ class Table:
 
     def versioned(self) -> Array:
         """Return the entities that have a row outside the base."""
-        return np.unique(self.first[self.base_end : self.end]).astype(np.int64)
+        return distinct(self.first[self.base_end : self.end]).astype(np.int64)
 
     def base_range(self, kind: int | None) -> tuple[int, int]:
         """Return the base rows of a kind, or of all kinds."""
@@ -314,6 +332,25 @@ class Table:
             wanted = sorted(set(blocks[cut].tolist()) - {-1})
             found = dict(zip(wanted, await self._file.blocks(self.extents(wanted)), strict=True))
             yield rows[cut], self._cut(found, rows[cut], blocks[cut], starts[cut], lengths[cut])
+
+    async def scans(self, rows: Array) -> AsyncGenerator[tuple[Array, PayloadScan], None]:
+        """Of ascending local rows, yield the runs of the base that are dense enough for a scan."""
+        rows = rows[slice(*rows.searchsorted([1, self.base_end]))]
+        while len(rows) >= _SCANNED_ROWS_MIN:
+            first = int(self._blocks_of(rows[:1])[0])
+            later = self._block_rows[first + 1 : first + _SCANNED_BLOCKS + 1]
+            ends = rows[:_SCANNED_ROWS_MAX].searchsorted([*later, self.base_end][:_SCANNED_BLOCKS])
+            ends = ends[: ends.argmax() + 1]
+            some, rows = rows[: ends[-1]], rows[ends[-1] :]
+            if len(some) >= _SCANNED_ROWS_MIN:
+                await self.heads.fetch(some)
+                starts, lengths = self._start.take(some), self.length.take(some)
+                blocks = await self._file.blocks(self.extents(slice(first, first + len(ends))))
+                offsets = np.cumsum([0, *map(len, blocks[:-1])]).repeat(np.diff(ends, prepend=0))
+                yield (
+                    some,
+                    PayloadScan(blocks, starts + offsets, lengths, of_vertices=self.of_vertices),
+                )
 
     def resident_payload(self, row: int) -> bytes | None:
         """Return the payload of a local row, unless it would have to be read from the file."""

@@ -53,6 +53,7 @@ __all__ = [
     "NONCE_BYTES",
     "decode_all_properties",
     "decode_block",
+    "decode_items",
     "decode_properties",
     "digest_of",
     "encode_columns",
@@ -356,11 +357,16 @@ def decode_all_properties(
     """Like :func:`decode_properties` for each item. They are decoded as one CBOR array."""
     joined = b"".join(encoded)
     if len(encoded) > 1 and joined.find(_LINK_START) < 0 and not _may_be_typed(joined):
-        count = dumps(len(encoded))  # an array's head differs from it only in the major type
         with suppress(ValueError):
-            decoded: Any = decode_dag_cbor(bytes((count[0] | _ARRAY,)) + count[1:] + joined)
-            return decoded  # type: ignore[no-any-return]
+            return decode_items(joined, len(encoded))
     return list(map(decode_properties, encoded, repeat(wanted)))
+
+
+def decode_items(joined: bytes, count: int) -> list[Any]:
+    """Decode consecutive values that have neither links nor typed values. Raises ValueError."""
+    head = dumps(count)  # an array's head differs from it only in the major type
+    items: list[Any] = decode_dag_cbor(bytes((head[0] | _ARRAY,)) + head[1:] + joined)
+    return items
 
 
 _ARRAY: Final = 0x80

@@ -49,6 +49,7 @@ from cluster_core.graph.model.entities import Edge, Entity, Vertex
 from cluster_core.graph.model.values import Value
 
 __all__ = [
+    "BLOCK_OFFSET",
     "DIGEST_BYTES",
     "EDGE",
     "EDGE_FIXED",
@@ -92,7 +93,7 @@ _WHOLE_HEAD: Final = Struct(">B32s32sQ")
 _VERSION: Final = slice(1, 33)
 _ENTITY: Final = slice(33, 65)
 _CREATED_AT: Final = 65
-_BLOCK: Final = _WHOLE_HEAD.size
+BLOCK_OFFSET: Final = _WHOLE_HEAD.size
 
 _U16: Final = Struct(">H")
 _U64: Final = Struct(">Q")
@@ -359,7 +360,7 @@ def record_block(record: bytes) -> bytes:
     """Return the block, byte for byte as it was written."""
     form = record[0]
     if form & _WHOLE:
-        return record[_BLOCK:]
+        return record[BLOCK_OFFSET:]
     if form == VERTEX:
         labels, properties = _rest(record)
         nonce = record[_DIGEST_REST.stop : _REST[VERTEX]]
@@ -391,7 +392,7 @@ def _rest(record: bytes) -> tuple[bytes, bytes]:
 
 def _later_rest(record: bytes) -> tuple[bytes, bytes] | None:
     """Like :func:`_rest` for a vertex's later version. None if the block has another shape."""
-    head = _LATER_VERTEX(record, _BLOCK)
+    head = _LATER_VERTEX(record, BLOCK_OFFSET)
     if head is None or record[labels := head.end()] > _SHORT_LIST_MAX:
         return None
     end = _end_of_texts(record, labels)
@@ -405,7 +406,7 @@ def _later_edge(record: bytes) -> tuple[bytes, Digest, Digest, bytes] | None:
 
     None if the block has another shape.
     """
-    if (head := _LATER_EDGE_HEAD(record, _BLOCK)) is None:
+    if (head := _LATER_EDGE_HEAD(record, BLOCK_OFFSET)) is None:
         return None
     end = _end_of_text(record, head.end())
     if (links := _LATER_EDGE_LINKS(record, end)) is None:
@@ -418,7 +419,7 @@ def record_labels(record: bytes) -> tuple[str, ...]:
     if record[0] & _WHOLE:
         if rest := _later_rest(record) or _later_edge(record):
             return _decoded_labels(rest[0])
-        content = decode_block(record[_BLOCK:])
+        content = decode_block(record[BLOCK_OFFSET:])
         return tuple(content["labels"]) if record_kind(record) == VERTEX else (content["label"],)
     return _decoded_labels(_rest(record)[0])
 
@@ -436,7 +437,7 @@ def record_properties(record: bytes, wanted: Iterable[str] | None = None) -> dic
         return decode_properties(_rest(record)[1], wanted)
     if rest := _later_rest(record) or _later_edge(record):
         return decode_properties(rest[-1], wanted)
-    properties: dict[str, Value] = decode_block(record[_BLOCK:])["properties"]
+    properties: dict[str, Value] = decode_block(record[BLOCK_OFFSET:])["properties"]
     return properties
 
 
@@ -473,7 +474,7 @@ def edge_ends(record: bytes) -> tuple[Digest, ...]:
         return record[_SOURCE], record[_TARGET]
     if edge := _later_edge(record):
         return edge[1:3]
-    content = decode_block(record[_BLOCK:])
+    content = decode_block(record[BLOCK_OFFSET:])
     return linked_digest(content["source"]), linked_digest(content["target"])
 
 
@@ -555,7 +556,7 @@ def _decode_whole(timestamp: Timestamp, record: bytes) -> Entity:
     if rest := _later_rest(record):
         labels = _decoded_labels(rest[0])
         return Vertex(digest, version, labels, decode_properties(rest[1]), created_at, timestamp)
-    content = decode_block(record[_BLOCK:])
+    content = decode_block(record[BLOCK_OFFSET:])
     properties = content["properties"]
     if form & KIND_MASK == VERTEX:
         return Vertex(digest, version, tuple(content["labels"]), properties, created_at, timestamp)

@@ -17,7 +17,7 @@ from typing import Final
 
 import numpy as np
 
-from cluster_core.columns.primitives.arrays import Array
+from cluster_core.columns.primitives.arrays import Array, distinct
 from cluster_core.columns.reads.read_log import EntityClass, Lists, ReadLog
 from cluster_core.columns.reads.traversal import SIDES
 from cluster_core.columns.tables.table import as_ids
@@ -100,7 +100,7 @@ def _distinct(arrays: list[Array]) -> Array:
     """Return the distinct ids or rows of ids."""
     ids = np.concatenate(arrays)
     if ids.ndim == 1:
-        return np.unique(ids)
+        return distinct(ids)
     # np.unique is slow for rows. This may leave duplicates among equal edge ids.
     ids = ids.take(ids[:, 0].argsort(kind="stable"), axis=0)
     return np.concatenate([ids[:1], ids[1:][(ids[1:] != ids[:-1]).any(axis=1)]])

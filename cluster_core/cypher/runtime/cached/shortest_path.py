@@ -15,7 +15,7 @@ from typing import Final, Literal
 
 import numpy as np
 
-from cluster_core.columns.primitives.arrays import Array, compute
+from cluster_core.columns.primitives.arrays import Array, compute, distinct
 from cluster_core.columns.reads.breadth_first import BreadthFirstSearch, Reached, meet
 from cluster_core.columns.reads.traversal import Traversal
 from cluster_core.cypher.errors import CypherError
@@ -175,7 +175,7 @@ class CachedShortest(_ShortestStage):
                             output = rows.take(pairs.take(owners.take(places)))
                             yield self._with_paths(output, edges, reverse=reverse)
         if self.cycles and is_short.any():
-            short = rows.take(np.unique(crossings[0, is_short]))
+            short = rows.take(distinct(crossings[0, is_short]))
             async with aclosing(self._by_objects(short)) as outputs:
                 async for found in outputs:
                     yield found
