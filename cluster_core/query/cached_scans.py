@@ -10,7 +10,8 @@ A task stays on the store beyond the limits below, and if:
 - it is an ``eventual`` read;
 - it uses a property, and meets a list, bytes or a long string in it, or the cache is sharded;
 - it reads edges, and some have lost an end in a disaster recovery and are not yet repaired;
-- it would exceed ``query_scanned_max`` or a limit on groups;
+- it would exceed a limit on groups or ``query_scanned_max``, which bounds a mere count of labels
+  only if it has been lowered;
 - a group has equal values of different types, such as 1 and 1.0.
 """
 
@@ -67,6 +68,7 @@ COMPARISONS_MAX: Final = 32
 PROPERTIES_MAX: Final = 8
 """Each comparison is a pass over a column, and each new column may be a pass over the records."""
 
+_DEFAULT_SCANNED_MAX: Final = LimitConfig().query_scanned_max
 _BATCH_ROWS: Final = 4_096
 _SLICE_US: Final = 2_000
 _ROWS_PER_US: Final = 20
@@ -133,10 +135,13 @@ class CachedGather(ScatterGather):
         view = GraphView(generation, self.point.timestamp, names, TimeSlice(_SLICE_US).spend, None)
         result: ScanResult | CountResult
         with closing(view):
+            scan = _ColumnScan(view, task, where, self.host.partitions)
+            is_lowered = self.limits.query_scanned_max < _DEFAULT_SCANNED_MAX
+            if isinstance(task, CountTask) and not is_lowered and (known := scan.sizes(task)):
+                return known
             await view.hold_vertices()
             if task.kind != VERTEX:
                 await view.hold_edges(task.labels or None)
-            scan = _ColumnScan(view, task, where, self.host.partitions)
             if scan.stored_pairs() >= self.limits.query_scanned_max:
                 raise _Unsuitable  # the store truncates the result
             if isinstance(task, CountTask):
@@ -298,6 +303,20 @@ class _ColumnScan:
         return places
 
     # Counts.
+
+    def sizes(self, task: CountTask) -> CountResult | None:
+        """Answer from the sizes of the kinds, if the count reads nothing else. That is no scan."""
+        if self._where is not None or task.group_by not in (None, GROUP_BY_LABEL):
+            return None
+        table, counts = self._table, Counter[str | None]()
+        for labels, count in zip(
+            table.kinds.names, table.counts_at(self._view.timestamp), strict=True
+        ):
+            if count and set(task.labels).issubset(labels):
+                counts.update(dict.fromkeys((task.group_by and labels) or (None,), count))
+        if len(counts) > task.groups_max:
+            raise _Unsuitable
+        return CountResult(0, list(counts.items()))
 
     async def count(self, task: CountTask, bytes_max: int) -> CountResult:
         values: dict[bytes, Value] = {}

@@ -165,6 +165,14 @@ async def test_random_queries_agree_at_the_limits(served, limit) -> None:
     assert any(len(page) == 2 or page[2] for pages in outcomes for page in pages)
 
 
+async def test_counts_by_label_are_no_scan_under_the_default_limit(served, monkeypatch) -> None:
+    monkeypatch.setattr(cached_scans, "_DEFAULT_SCANNED_MAX", 50)
+    async with graph(random.Random(0), query_scanned_max=50) as node:
+        for of, expected in (("nodes", [108, 36, 18]), ("edges", [108, 36])):
+            result = await node.execute_query(Count(of=of, group_by="@label"))
+            assert ([row.count for row in result.rows], result.bound) == (expected, None)
+
+
 async def test_a_short_scan_does_not_build_the_cache() -> None:
     async with graph(random.Random(0)) as node:
         before = (await node.measure()).columns.hits
