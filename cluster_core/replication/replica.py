@@ -609,7 +609,7 @@ class Replica:
         for at, key in enumerate(written):
             if key[2] == _RECORD:
                 self.records[key] = values[at]
-            elif key[2] == _CHANGE:
+            elif key[2] == _CHANGE and not self.intents.detaching:
                 self.scope.changes_applied += 1
         if written[0] == self._mode_key:
             self._enter(batch, decode_mode(values[0]))
@@ -637,6 +637,8 @@ class Replica:
         self.bytes_applied += intent.written_bytes
         self.scope.changes_applied += intent.estimated_changes
         batch.put_all(DATA, written, values)
+        if intent.detach:  # its lock remains, which few of those who wait for it need
+            self.intents.wake(transaction, commit)
 
     def _index_intents(self, command: Command) -> None:
         now = asyncio.get_running_loop().time()

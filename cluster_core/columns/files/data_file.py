@@ -31,6 +31,7 @@ __all__ = [
     "Extent",
     "NoRoom",
     "SavedArray",
+    "TooManyRows",
 ]
 
 TRANSFER_BYTES: Final = 2 << 20
@@ -48,6 +49,10 @@ class NoRoom(CacheFailed):
 
 class DiskFull(NoRoom):
     """The disk refuses a file of the column cache, or must keep its space for the store."""
+
+
+class TooManyRows(CacheFailed):
+    """The graph has more entities than the column cache can number."""
 
 
 class Extent(NamedTuple):

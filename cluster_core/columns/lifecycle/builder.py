@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from cluster_core.columns.files.data_file import Appender, DataFile
+from cluster_core.columns.files.data_file import Appender, DataFile, TooManyRows
 from cluster_core.columns.files.manifest import SavedBase, SavedGeneration, SavedTable
 from cluster_core.columns.files.pages import PagesWriter
 from cluster_core.columns.generation import DIRECTORY, Generation
@@ -56,6 +56,8 @@ __all__ = ["Builder"]
 TAIL_SHARE: Final = 4
 """The tail may grow to the size of the base divided by this."""
 TAIL_ROWS_MIN: Final = 256
+ROWS_MAX: Final = ((1 << 31) - 1) * TAIL_SHARE // (TAIL_SHARE + 1) - 2
+"""The most entities for which the rows of a base and its tail fit 32 bits."""
 
 _BATCH_BYTES: Final = 16 << 20
 """The stored size of the rows of one batch, which makes batches of large vertices shorter."""
@@ -207,6 +209,8 @@ class Builder:
     ) -> None:
         self.size_bytes = 0
         """The size of the rows so far."""
+        self.hubs: Final[set[int]] = set()
+        """The ids of vertices whose edges may outlast them in the store, for a while."""
         self._shard = shard
         self.vertex_kinds: Final = Kinds()
         self.edge_kinds: Final = Kinds()
@@ -270,6 +274,10 @@ class Builder:
         await self._edges.add(rows)
 
     def _count(self, rows: Rows) -> None:
+        if self._vertex_count + self._edge_count > ROWS_MAX:
+            raise TooManyRows(
+                f"the column cache cannot number more than {ROWS_MAX:,} nodes and relationships"
+            )
         self.size_bytes += rows.size_bytes
         buffered = _SORT_COPIES * min(self.size_bytes, external_sort.RUN_BYTES)
         self._reserve(buffered + _VERTEX_BYTES * self._vertex_count)
@@ -315,10 +323,16 @@ class Builder:
 
     async def _numbered_edges(self, numbers: _Numbers) -> Sorter:
         """An edge whose end is missing is left out, as in :meth:`Generation.change_edge`."""
-        sorter = Sorter(self._scratch)
+        sorter, hubs = Sorter(self._scratch), np.fromiter(self.hubs, np.uint64)
+        deleted = hubs[numbers.of(hubs) == 0]
         async with aclosing(self._edges.parts()) as parts:
             async for rows in parts:
                 fields = rows.fields
+                if len(deleted):
+                    is_deleted = np.isin(fields["major"], deleted) | np.isin(
+                        fields["minor"], deleted
+                    )
+                    self._edge_count -= int(np.count_nonzero(is_deleted))
                 fields["major"], fields["minor"] = map(
                     numbers.of, (fields["major"], fields["minor"])
                 )

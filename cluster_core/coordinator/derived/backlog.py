@@ -17,8 +17,6 @@ CHANGE_S: Final = 25e-6
 """The time to read one change and append it."""
 UNRESOLVED_WEIGHT: Final = 4
 """A change in an intent must first be committed and resolved."""
-DETACH_CHANGES: Final = 1_000
-"""The assumed number of edges that a chunked deletion locks in a partition."""
 BURST_SHARE: Final = 0.02
 """Writes are a *burst* while reading them would take this share of the time."""
 BURST_GAP_S: Final = 0.9
@@ -44,6 +42,11 @@ class Backlog:
             self._burst_until = now + BURST_GAP_S
         self.is_in_burst = now < self._burst_until
 
+    @property
+    def has_hub_deletion(self) -> bool:
+        """The chunks of one are not counted: an advance past its commit need not read them."""
+        return any(replica.intents.detaching for replica in self._router.replicas.values())
+
     def applied(self) -> int:
         return self._router.scope.changes_applied
 
@@ -54,7 +57,7 @@ class Backlog:
     def expected_s(self, point: ReadPoint) -> float:
         """The time to reach ``point``, including the wait for intents."""
         unresolved = sum(
-            DETACH_CHANGES if intent.detach else intent.estimated_changes
+            intent.estimated_changes
             for replica in self._router.replicas.values()
             if replica.intents
             for intent in replica.intents.stored()

@@ -7,14 +7,17 @@ from collections.abc import Callable, Coroutine
 from contextlib import aclosing, closing
 from dataclasses import dataclass
 from itertools import starmap
+from operator import attrgetter
 from typing import Final
+
+import numpy as np
 
 from cluster_core.columns.generation import Generation, Version
 from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import TAIL_ROW_BYTES
 from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
-from cluster_core.common.types import NodeId, Partition
+from cluster_core.common.types import ID_BYTES, NodeId, Partition, Timestamp
 from cluster_core.coordinator.derived.version_arrays import versions_in
 from cluster_core.coordinator.derived.version_source import (
     ChangeCursor,
@@ -38,6 +41,7 @@ LEADERS_ONLY_S: Final = 30.0
 SLICE_US: Final = 1_000
 _CHANGES_PER_TURN: Final = 200
 _TYPES_PER_TURN: Final = 2_000
+_EDGES_PER_TURN: Final = 32_768
 
 _Read = Callable[[NodeId, list[Partition]], Coroutine[None, None, None]]
 
@@ -76,13 +80,15 @@ class Advancer:
         generation, states = current.generation, dict(current.cursor.states)
         view = GraphView(generation, generation.watermark, (), TimeSlice(SLICE_US).spend, None)
         with closing(view):
-            vertices, edges = await self._changes(current, point, states)
+            vertices, edges, hubs = await self._changes(current, point, states)
             if vertices or edges:
                 await view.hold_vertices()
             async for some in in_slices(edges, _TYPES_PER_TURN):
                 await view.hold_edges(split_edge(version.record)[0] for version in some)
             await self._apply(generation.change_vertex, vertices)
             await self._apply(generation.change_edge, edges)
+            for hub in hubs:
+                await self._detach(view, hub, point.timestamp)
             generation.complete(point.timestamp)
         current.point, current.cursor.states = point, states
         current.is_full = (
@@ -97,17 +103,44 @@ class Advancer:
             for version in some:
                 change(version)
 
+    async def _detach(self, view: GraphView, hub: Version, upto: Timestamp) -> None:
+        """Delete the edges of a deleted hub that the change log does not have yet."""
+        generation, table = view.generation, view.edges
+        (vertex,) = generation.numbers_of([hub.id.to_bytes(ID_BYTES)])
+        for begin in range(1, end := table.end if vertex else 0, _EDGES_PER_TURN):
+            self.progress += 1
+            await table.topology.fetch(
+                numbers := np.arange(begin, min(begin + _EDGES_PER_TURN, end))
+            )
+            sources, targets = (it.take(numbers) for it in (generation.source, generation.target))
+            numbers = numbers[(sources == vertex) | (targets == vertex)]
+            if len(numbers := numbers[table.exist_at(numbers, upto)]):
+                self._require_room(generation, len(numbers), size := TAIL_ROW_BYTES * len(numbers))
+                self._budget.make_room(size)
+                if table.homes is not None:
+                    homes = generation.homes_of(table, numbers)
+                    table.homes.tail[table.end : table.end + len(homes)] = homes
+                table.delete_all(numbers, hub.timestamp)
+            await view.spend(SLICE_US // 4 + len(numbers) // 10)
+
+    def _require_room(self, generation: Generation, rows: int, size_bytes: int) -> None:
+        is_too_large = size_bytes and generation.tail_bytes + size_bytes > self._tail_bytes_max
+        if is_too_large or generation.tail_rows + rows > generation.tail_capacity:
+            raise Superseded
+
     @property
     def _tail_bytes_max(self) -> int:
         return max(self._budget.bytes_max // TAIL_SHARE, TAIL_BYTES_MIN)
 
     async def _changes(
         self, current: Current, point: ReadPoint, states: dict[Partition, PartitionState]
-    ) -> tuple[list[Version], list[Version]]:
-        """Return the new versions of vertices and those of edges, and update ``states``."""
+    ) -> tuple[list[Version], list[Version], list[Version]]:
+        """Return the new versions of vertices and of edges, and update ``states``.
+
+        The third list has the deletions of vertices whose edges may not all be among them.
+        """
         generation, vertices, edges = current.generation, list[Version](), list[Version]()
-        rows_left = generation.tail_capacity - generation.tail_rows
-        size = 0
+        hubs, size = set[int](), 0
 
         async def read(server: NodeId, partitions: list[Partition]) -> None:
             nonlocal size
@@ -121,16 +154,16 @@ class Advancer:
                         is_vertex = record_kind(version.record) == VERTEX
                         (vertices if is_vertex else edges).append(version)
                     size += TAIL_ROW_BYTES * len(page.records) + sum(map(len, page.records))
-                    is_too_large = size and generation.tail_bytes + size > self._tail_bytes_max
-                    if is_too_large or len(vertices) + len(edges) > rows_left:
-                        raise Superseded
+                    hubs.update(map(int.from_bytes, page.hubs))
+                    self._require_room(generation, len(vertices) + len(edges), size)
                     self._budget.make_room(size)
 
         servers = self._source.by_server(current.cursor.stale(point), point)
         await self._read_all(servers, read)
         if not current.cursor.is_continued_by(states):
             raise Superseded
-        return vertices, edges
+        deleted = [it for it in vertices if it.id in hubs and it.is_deletion] if hubs else []
+        return vertices, edges, sorted(deleted, key=attrgetter("timestamp"))
 
     async def _read_all(self, servers: dict[NodeId, list[Partition]], read: _Read) -> None:
         """Read from as few peers as possible, unless a follower has recently failed or lagged."""

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing, closing, suppress
 from copy import copy
 from functools import partial
+from typing import Final
 
 from cluster_core.columns.files.data_file import CacheFailed, NoRoom
 from cluster_core.columns.generation import Generation
@@ -37,6 +38,11 @@ from cluster_core.scan.host import ReadPoint
 __all__ = ["Builds"]
 
 log = logging.getLogger("kotoba.columns")
+
+REPORT_S: Final = 15.0
+"""A build logs its progress this often."""
+ESTIMATED_S_MIN: Final = 3.0
+_PROGRESS: Final = "building the column cache of database %s: %d %% of the store is read"
 
 
 class Builds:
@@ -170,24 +176,28 @@ class Builds:
         """Read the store. A whole build that outgrows the budget may start again sharded."""
         cursor, owner = self._new_cursor(), self._files.owner()
         builder = await self._builder(point.timestamp, held := self._sharding.held())
-        for server, partitions in self._source.by_server(sorted(point.applied), point).items():
-            async with aclosing(
-                self._source.pages(server, partitions, point, None, cursor.states, held)
-            ) as pages:
-                async for page in pages:
-                    await builder.add(*visible_in(page, point.timestamp))
-                    if held is None and builder.size_bytes > self._budget.bytes_max:
-                        self._weigh(builder.size_bytes, is_estimate=False)
-                        if self._sharding.held() is not None:
-                            del builder
-                            return await self._built(point)
-                    if len(page.finished) < len(partitions):
-                        await self._rest()
-                        await give_way()
-                        self._rested_at, began = scheduler().steady_s(), self.began + self._rested_s
-                        elapsed_s = asyncio.get_running_loop().time() - began
-                        share = (len(cursor.states) + 1) / len(point.applied)
-                        self.ends = began + elapsed_s / share
+        partitions, now = sorted(point.applied), asyncio.get_running_loop().time
+        reported_at = now()
+        async with aclosing(self._source.snapshot(partitions, point, cursor, held)) as pages:
+            async for page in pages:
+                builder.hubs.update(map(int.from_bytes, page.hubs))
+                await builder.add(*visible_in(page, point.timestamp))
+                if held is None and builder.size_bytes > self._budget.bytes_max:
+                    self._weigh(builder.size_bytes, is_estimate=False)
+                    if self._sharding.held() is not None:
+                        del builder
+                        return await self._built(point)
+                read = (len(cursor.states) + page.partial) / len(partitions)
+                if now() >= reported_at + REPORT_S:
+                    reported_at = now()
+                    log.info(_PROGRESS, self._database, 100 * read)
+                if page.after:
+                    await self._rest()
+                    await give_way()
+                    self._rested_at, began = scheduler().steady_s(), self.began + self._rested_s
+                    if not read or now() < began + ESTIMATED_S_MIN:  # too few ids for an estimate
+                        read = (len(cursor.states) + 1) / len(partitions)
+                    self.ends = began + (now() - began) / read
         return Current(await builder.finish(), cursor, point, owner)
 
     async def _compacted(self, current: Current, is_serving: Callable[[], bool]) -> Current:

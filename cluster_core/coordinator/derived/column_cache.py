@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
-from cluster_core.columns.files.data_file import CacheFailed, DiskFull
+from cluster_core.columns.files.data_file import CacheFailed, DiskFull, TooManyRows
 from cluster_core.columns.generation import Generation, WantedGather, WantedIndex
 from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.lifecycle.saved import SavedGenerations
@@ -64,6 +64,10 @@ RETRY_S: Final = 1.0
 FAILED_PAUSE: Final = 2
 """The pause grows by this many times the duration of the builds that have failed in a row."""
 PAUSE_S_MAX: Final = 600.0
+PAUSE_SHARE: Final = 0.2
+"""A statement waits for the end of a pause that takes at most this share of its patience."""
+REFUSED_PAUSE_S: Final = 86_400.0
+"""The pause after a build that found too many rows."""
 SAVE_S: Final = 60.0
 """The cache is advanced and saved this often, so that its watermark stays in the change log."""
 SAVE_DERIVED_S: Final = 5.0
@@ -288,13 +292,8 @@ class ColumnCache:
         while not self._is_closed:
             current = self._valid()
             if current is None:
-                if has_built or (building := self.build(point)) is None:
+                if has_built or not await self._wait_for_build(point, deadline):
                     return None
-                until = max(deadline, self._builds.began + SMALL_BUILD_S)
-                if self._builds.ends > until:
-                    return None
-                lose_priority()
-                await asyncio.wait([building], timeout=max(until - loop.time(), 0))
                 has_built = True
                 continue
             generation = current.generation
@@ -311,6 +310,19 @@ class ColumnCache:
             if not advancing.result() and self._current is current:
                 return None
         return None
+
+    async def _wait_for_build(self, point: ReadPoint, deadline: float) -> bool:
+        """Return False as soon as no build is expected to end in time."""
+        now = asyncio.get_running_loop().time
+        if 0 < (pause_s := self._paused_until - now()) < PAUSE_SHARE * (deadline - now()):
+            await asyncio.sleep(pause_s)
+        if self._current is not None or (building := self.build(point)) is None:
+            return self._current is not None
+        until = max(deadline, self._builds.began + SMALL_BUILD_S)
+        while not building.done() and self._builds.ends <= until and now() < until:
+            lose_priority()
+            await asyncio.wait([building], timeout=min(until - now(), RETRY_S))
+        return building.done()
 
     async def _wait_for(
         self,
@@ -467,7 +479,9 @@ class ColumnCache:
             if await current.generation.file.is_removed() and self._valid() is current:
                 log.warning("the file of the column cache was deleted; it is written again")
                 self.build(current.point)
-        elif now < self._read_at + RECENT_S and self.backlog.committed_s() > FAR_BEHIND_S:
+        elif self.backlog.has_hub_deletion or (
+            now < self._read_at + RECENT_S and self.backlog.committed_s() > FAR_BEHIND_S
+        ):
             await self._catch_up(current)
         with suppress(KotobaError):
             if self._is_resharding_due(current.generation, now):
@@ -577,6 +591,10 @@ class ColumnCache:
             if not self._metrics.is_too_large:
                 log.warning("%s; free disk space, or Cypher has to read the store", error)
             self._budget.report_shortage(of_disk=True)
+        except TooManyRows as error:
+            log.warning("%s, so statements read the store", error.detail)
+            self._budget.report_shortage()
+            retry_s = REFUSED_PAUSE_S
         except KotobaError as error:
             log.debug("the column cache was not built: %s", error.detail)
             modes = {replica.mode.name for replica in self._router.replicas.values()}
@@ -584,7 +602,7 @@ class ColumnCache:
                 retry_s = 0.0  # a standby's servers learn of each new window moments apart
         finally:
             self._failed_s = 0 if current else self._failed_s + loop.time() - self._builds.began
-            pause_s = 0 if current else min(retry_s + FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
+            pause_s = 0 if current else retry_s + min(FAILED_PAUSE * self._failed_s, PAUSE_S_MAX)
             self._paused_until, self._budget.build_bytes = loop.time() + pause_s, 0
             self._budget.trim()
             try:

@@ -4,13 +4,21 @@ It reads a whole snapshot, or the versions written between two timestamps. The l
 change log that the changefeed and incremental backups use, so the write path does no work for
 either. Before a partition is read, its replica has applied the read point's index and has no intent
 left that could commit at or below the timestamp. Nothing can then be added to what was read.
+
+Two kinds of intents are not waited for:
+
+- A reader with a *scope* passes those whose footprint lacks its labels.
+- The column cache passes those that only lock the edges of a hub (``txn/detach.py``), and is told
+  the hub. It still waits for the intent that deletes the hub itself, so it knows whether and when
+  the deletion has committed. All edges of the hub end at that time, whenever they are logged.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -31,9 +39,13 @@ from cluster_core.common.types import (
     group_of,
     partition_of_group,
 )
+from cluster_core.coordinator.derived import version_scans
+from cluster_core.coordinator.derived.version_scans import Run
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
-from cluster_core.graph.model.records import stripped
+from cluster_core.errors import NoLeader, OutcomeUnknown, Overloaded, StorageDamaged, Unavailable
+from cluster_core.graph.evaluation.footprint import ReadScope
+from cluster_core.graph.model.records import EDGE, stripped
+from cluster_core.replication.locking.intents import StoredIntent
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
@@ -42,6 +54,8 @@ from cluster_core.storage import keys, mvcc
 
 __all__ = ["ChangeCursor", "PartitionState", "VersionPage", "VersionSource", "is_large_partition"]
 
+log = logging.getLogger("kotoba.columns")
+
 PAGE_VERSIONS: Final = 2_000
 PAGE_BYTES: Final = 256 << 10
 LARGE_GRAPH_VERSIONS: Final = 20_000
@@ -49,8 +63,9 @@ LARGE_GRAPH_VERSIONS: Final = 20_000
 _PAIRS_PER_SLICE: Final = 2_000
 _LAG_S_MAX: Final = 0.5
 _RECORDS_PER_RUN: Final = 256
-_CHANGE_PAIRS: Final = 8
-"""Looking up the record of a change takes as long as scanning this many pairs."""
+RESUMED_S_MIN: Final = 1.0
+"""A snapshot that has been read for this long is resumed after a transient error."""
+RESUME_PAUSE_S: Final = 0.25
 
 
 class PartitionState(NamedTuple):
@@ -119,6 +134,13 @@ class VersionPage(msgspec.Struct, array_like=True):
     """The key at which the next partition resumes."""
     turn: int = 0
     """The turn of that partition's mode, which must last until the partition is finished."""
+    hubs: list[EntityId] = []
+    """The vertices whose chunked deletions were unfinished. Their edges may appear to exist."""
+
+    @property
+    def partial(self) -> float:
+        """In a snapshot, the share of the unfinished partition that has been read."""
+        return int.from_bytes(keys.entity_id(self.after)) / (1 << 8 * ID_BYTES)
 
 
 class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -130,6 +152,9 @@ class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
     timeout_ms: Milliseconds
     held: frozenset[Partition] | None = None
     """The records of all other partitions are stripped of their properties."""
+    scope: ReadScope | None = None
+    """Other entities may be left out."""
+    passes_hubs: bool = False
 
     def __post_init__(self) -> None:
         if not self.partitions or not self.point.applied.keys() >= set(self.partitions):
@@ -143,9 +168,6 @@ class _PageRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 _PAGE: Final = Method("versions", _PageRequest, VersionPage, cancellable=True)
-
-_Found = tuple[int, list[bytes], list[bytes], bool, bytes]
-"""Pairs read, keys, records, True if these are deletions, and the key at which to resume."""
 
 
 class VersionSource:
@@ -203,17 +225,18 @@ class VersionSource:
         since: Timestamp | None,
         states: dict[Partition, PartitionState],
         held: frozenset[Partition] | None = None,
+        scope: ReadScope | None = None,
+        last: VersionPage | None = None,
     ) -> AsyncGenerator[VersionPage, None]:
         """Yield the snapshot at ``point``, or with ``since`` the later versions up to it.
 
         Finished partitions are entered in ``states``. Raises a KotobaError, also if ``server`` runs
-        a release that does not know the request. Partitions outside ``held`` come stripped.
+        a release that does not know the request. Partitions outside ``held`` come stripped. Without
+        a ``scope``, the caller must take account of :attr:`VersionPage.hubs`.
         """
-        page = VersionPage()
+        page, options = last or VersionPage(), (self.timeout_ms, held, scope, scope is None)
         while partitions:
-            request = _PageRequest(
-                point, since, partitions, page.after, page.turn, self.timeout_ms, held
-            )
+            request = _PageRequest(point, since, partitions, page.after, page.turn, *options)
             if server == self._reads.node_id:
                 page = await self._page(request)
             else:
@@ -221,6 +244,37 @@ class VersionSource:
             states.update(zip(partitions, page.finished, strict=False))
             partitions = partitions[len(page.finished) :]
             yield page
+
+    async def snapshot(
+        self,
+        partitions: list[Partition],
+        point: ReadPoint,
+        cursor: ChangeCursor,
+        held: frozenset[Partition] | None = None,
+        scope: ReadScope | None = None,
+    ) -> AsyncGenerator[VersionPage, None]:
+        """Like :meth:`pages` for a snapshot, from whichever servers have the partitions.
+
+        After a transient error it resumes at the last page, on any replica. It keeps trying for as
+        long as it had been reading, since starting again would cost that much.
+        """
+        now, states, page = asyncio.get_running_loop().time, cursor.states, VersionPage()
+        began, read_s, gives_up, some = now(), 0.0, None, list[Partition]()
+        while left := [it for it in partitions if it not in states]:
+            some = [it for it in some if it not in states][:1] if page.after else left
+            try:
+                server, some = next(iter(self.by_server(some, point).items()))
+                pages = self.pages(server, some, point, None, states, held, scope, page)
+                async with aclosing(pages):
+                    async for page in pages:
+                        read_s, gives_up = now() - began, None
+                        yield page
+            except (NoLeader, OutcomeUnknown, Overloaded, Unavailable) as error:
+                gives_up = gives_up or now() + read_s
+                if read_s < RESUMED_S_MIN or now() > gives_up or not cursor.is_valid():
+                    raise
+                log.debug("the read of a snapshot is resumed: %s", error.detail)
+                await asyncio.sleep(RESUME_PAUSE_S)
 
     async def records(
         self, point: ReadPoint, partitions: list[Partition], ids: list[EntityId]
@@ -234,7 +288,7 @@ class VersionSource:
         for partition in reads.unsettled(distinct, point):
             async with asyncio.timeout(_LAG_S_MAX):
                 await reads.wait_applied(partition, point.applied[partition])
-            await self._settle(partition, point)
+            await self._settle(partition, point, None, passes_hubs=True)
         records, size = list[bytes](), 0
         for done, (partition, entity) in enumerate(zip(partitions, ids, strict=True), 1):
             key = keys.entity(group_of(partition), entity)
@@ -263,20 +317,18 @@ class VersionSource:
 
     async def _read(self, request: _PageRequest) -> VersionPage:
         page, after, size = VersionPage(), request.after, 0
-        point, since = request.point, request.since
-        time_slice = TimeSlice(_PAIRS_PER_SLICE)
+        point, time_slice = request.point, TimeSlice(_PAIRS_PER_SLICE)
         for partition in request.partitions:
             replica = self._require_history(partition, request)
-            await self._settle(partition, point)
+            await self._settle(partition, point, request.scope, passes_hubs=request.passes_hubs)
             group = group_of(partition)
+            if request.passes_hubs and (hubs := self._replica(group).intents.detaching):
+                page.hubs = sorted(hubs.union(page.hubs))
             state = self._state(group, point.timestamp)
             turn = request.turn if after else state.turn
             is_foreign = request.held is not None and partition not in request.held
-            if since is None:
-                batches = self._snapshot(group, point.timestamp, after)
-            else:
-                batches = self._changes(group, since, point.timestamp, after)
-            for read, found, records, are_deletions, after in batches:  # noqa: B007 (kept for the page)
+            runs = self._scan(request, group, after)
+            for read, found, records, are_deletions, after in runs:  # noqa: B007 (kept for the page)
                 if are_deletions:
                     page.deletions += range(len(page.keys), len(page.keys) + len(found))
                 page.keys += found
@@ -297,21 +349,52 @@ class VersionSource:
             page.finished.append(state)
         return page
 
+    def _scan(self, request: _PageRequest, group: GroupId, after: bytes) -> Iterator[Run]:
+        engine, upto, scope = self._reads.engine, request.point.timestamp, request.scope
+        if request.since is not None:
+            return version_scans.changed(engine, group, request.since, upto, after, scope)
+        if scope is not None:
+            return version_scans.labelled(engine, group, upto, after, scope)
+        return version_scans.stored(engine, group, upto, after, PAGE_BYTES)
+
     def _require_history(self, partition: Partition, request: _PageRequest) -> object:
         if request.since is not None:
             self._reads.require_history(partition, request.since)
         return self._reads.require_history(partition, request.point.timestamp)
 
-    async def _settle(self, partition: Partition, point: ReadPoint) -> None:
-        """Wait until the replica has every version at or below the timestamp.
+    async def _settle(
+        self, partition: Partition, point: ReadPoint, scope: ReadScope | None, *, passes_hubs: bool
+    ) -> None:
+        """Wait until the replica has every version in ``scope`` at or below the timestamp.
 
         An intent that commits above the timestamp needs no restart: every transaction that was
         acknowledged before a cluster-wide snapshot was taken is at or below it.
         """
-        await self._reads.wait_applied(partition, point.applied[partition])
+        reads = self._reads
+        await reads.wait_applied(partition, point.applied[partition])
+        if scope is not None and scope.kind == EDGE and reads.detaching(partition):
+            holds = (it for it in self._replica(group_of(partition)).intents.stored() if it.detach)
+            passes_hubs = all([await self._spares(it, point, scope.labels) for it in holds])
         while True:
             with suppress(ReadAgain):
-                return await self._reads.settle(partition, point.timestamp, None)
+                return await reads.settle(
+                    partition, point.timestamp, None, scope=scope, skip_detach_locks=passes_hubs
+                )
+
+    async def _spares(self, hold: StoredIntent, point: ReadPoint, types: Sequence[str]) -> bool:
+        """Return True if a local replica shows that a chunked deletion has no edge of ``types``.
+
+        The hub's partition lists each of its edges, or the tombstone until that is collected.
+        """
+        hub, home = hold.detach, self._router.partitions.of(hold.detach)
+        if (group := group_of(home)) not in self._router.replicas or home not in point.applied:
+            return False
+        await self._reads.wait_applied(home, point.applied[home])
+        lists = (it(group, hub, name) for name in types for it in (keys.out_prefix, keys.in_prefix))
+        first = self._reads.engine.first
+        return self._replica(group).horizon < hold.prepared and not any(
+            first(DATA, prefix, keys.after(prefix)) for prefix in lists
+        )
 
     def _replica(self, group: GroupId) -> Replica:
         replica = self._router.replicas.get(group)
@@ -325,37 +408,6 @@ class VersionSource:
         later = self._reads.engine.first(DATA, keys.change(group, timestamp + 1, b""), end)
         is_quiet = later is None and not replica.intents
         return PartitionState(replica.mode.turn, replica.applied if is_quiet else -1)
-
-    def _snapshot(self, group: GroupId, timestamp: Timestamp, after: bytes) -> Iterator[_Found]:
-        prefix = keys.table_prefix(group, keys.ENTITY)
-        while True:
-            found, records = self._reads.engine.read(
-                DATA, after or prefix, keys.after(prefix), PAGE_BYTES
-            )
-            if not found:
-                return
-            # Resume past the last entity, or at its visible version: its history may be long.
-            entity, written = keys.split_version(found[-1])
-            is_done = written <= timestamp
-            after = entity + keys.ALL_VERSIONS if is_done else keys.versioned(entity, timestamp)
-            yield len(found), found, records, False, after
-
-    def _changes(
-        self, group: GroupId, since: Timestamp, upto: Timestamp, after: bytes
-    ) -> Iterator[_Found]:
-        engine = self._reads.engine
-        begin, end = keys.change(group, since + 1, b""), keys.change(group, upto + 1, b"")
-        for key, _ in engine.scan(DATA, after or begin, end):
-            entity = keys.entity(group, key[-ID_BYTES:])
-            written = int.from_bytes(key[keys.TABLE_PREFIX_BYTES : -ID_BYTES])
-            version = keys.versioned(entity, written)
-            record = engine.get(DATA, version)
-            if is_deletion := not record:
-                _, record = mvcc.read_at(engine, entity, written - 1) or (0, b"")
-            if record:  # an entity that one transaction created and deleted was never visible
-                yield _CHANGE_PAIRS, [version], [record], is_deletion, key + b"\0"
-            else:
-                yield _CHANGE_PAIRS, [], [], False, key + b"\0"
 
 
 def is_large_partition(engine: Engine, group: GroupId, partitions: Partitions) -> bool:

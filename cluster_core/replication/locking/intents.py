@@ -202,8 +202,11 @@ class IntentIndex:
         found = self._intents.pop(transaction, None)
         if found is not None:
             self._unlink(found[0])
-        waiters = self._waiting.pop(transaction, None)
-        if waiters is not None:
+        if self._waiting:
+            self.wake(transaction, commit)
+
+    def wake(self, transaction: bytes, commit: Timestamp) -> None:
+        if (waiters := self._waiting.pop(transaction, None)) is not None:
             waiters.tell(commit)
 
     def _list_all(self) -> None:
@@ -296,7 +299,10 @@ class IntentIndex:
         return self._footprints[intent.transaction]
 
     def decided(self, transaction: bytes) -> asyncio.Future[Timestamp]:
-        """A future for the commit timestamp, or 0 for an abort, once that is applied here."""
+        """A future for the commit timestamp, or 0 for an abort, once that is applied here.
+
+        The lock of a chunked deletion may then still be held.
+        """
         assert transaction in self._intents
         return self._waiting.setdefault(transaction, Waiters()).wait()
 

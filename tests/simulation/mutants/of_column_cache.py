@@ -21,6 +21,7 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.properties import PropertyColumn
 from cluster_core.columns.tables.table import Table
 from cluster_core.coordinator.derived import cache_builds
+from cluster_core.coordinator.derived.cache_advance import Advancer
 from cluster_core.coordinator.derived.column_cache import ColumnCache
 from cluster_core.coordinator.derived.version_source import (
     ChangeCursor,
@@ -29,6 +30,7 @@ from cluster_core.coordinator.derived.version_source import (
 )
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.reads import cached_owners
+from cluster_core.replication.locking.intents import StoredIntent
 from cluster_core.storage import keys
 from tests.simulation.mutants.hunt import Break, Mutant, Whole
 from tests.simulation.runs import Plan
@@ -63,7 +65,7 @@ def _with_reads(patch: pytest.MonkeyPatch, **replaced: Any) -> None:
     patch.setattr(VersionSource, "__init__", created)
 
 
-async def _no_wait(*_: object) -> None:
+async def _no_wait(*_: object, **__: object) -> None:
     return None
 
 
@@ -77,9 +79,24 @@ def caches_past_intents(patch: pytest.MonkeyPatch) -> None:
     _with_reads(patch, settle=_no_wait)
 
 
-def caches_past_detach_locks(patch: pytest.MonkeyPatch) -> None:
-    """A partition is read while a chunked deletion locks some of its edges."""
-    _with_reads(patch, settle=partial(Reads.settle, skip_detach_locks=True))
+def keeps_the_edges_of_a_hub(patch: pytest.MonkeyPatch) -> None:
+    """An advance passes the locks of a chunked deletion, and deletes only what has been logged."""
+    patch.setattr(Advancer, "_detach", _no_wait)
+
+
+def deletes_the_edges_of_a_hub_late(patch: pytest.MonkeyPatch) -> None:
+    """They end at the watermark, and not with the hub."""
+    detach = Advancer._detach
+
+    async def late(self: Advancer, view: GraphView, hub: Any, upto: int) -> None:
+        await detach(self, view, hub._replace(timestamp=upto), upto)
+
+    patch.setattr(Advancer, "_detach", late)
+
+
+def passes_the_deletion_of_a_hub(patch: pytest.MonkeyPatch) -> None:
+    """The cache also passes the intent that deletes the hub itself."""
+    patch.setattr(StoredIntent, "only_holds", property(lambda intent: bool(intent.detach)))
 
 
 def is_quiet_with_intents(patch: pytest.MonkeyPatch) -> None:
@@ -356,9 +373,19 @@ MUTANTS = [
         schedules.read_beside_intents,
     ),
     _seen_by(
-        caches_past_detach_locks,
-        "a partition is cached only after its chunked deletions have finished",
+        keeps_the_edges_of_a_hub,
+        "the cache deletes all edges of a hub with it",
         schedules.read_during_a_chunked_deletion,
+    ),
+    _seen_by(
+        deletes_the_edges_of_a_hub_late,
+        "the edges of a hub end at the timestamp of its deletion",
+        schedules.read_during_a_chunked_deletion,
+    ),
+    _seen_by(
+        passes_the_deletion_of_a_hub,
+        "the cache waits for the intent that deletes a hub",
+        schedules.read_before_a_hub_is_committed,
     ),
     _seen_by(
         is_quiet_with_intents,

@@ -56,7 +56,7 @@ def expands_past_shared_locks(patch: pytest.MonkeyPatch) -> None:
 def caches_past_disjoint_intents(patch: pytest.MonkeyPatch) -> None:
     """The column cache waits only for the intents that a scan of nodes would wait for."""
 
-    async def settle(self: VersionSource, partition: int, point: Any) -> None:
+    async def settle(self: VersionSource, partition: int, point: Any, *_: Any, **__: Any) -> None:
         await self._reads.wait_applied(partition, point.applied[partition])
         scope = ReadScope(VERTEX, [ANY_LABEL])
         await self._reads.settle(partition, point.timestamp, None, scope=scope)

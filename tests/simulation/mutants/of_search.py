@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
+from cluster_core.coordinator.derived import version_scans
 from cluster_core.coordinator.derived.search import sharded
 from cluster_core.coordinator.derived.search.local_index import Content, LocalIndex
 from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
-from cluster_core.coordinator.derived.version_source import ChangeCursor
+from cluster_core.coordinator.derived.version_source import ChangeCursor, VersionSource
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
@@ -154,6 +155,25 @@ def answers_for_a_missing_partition(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(sharded, "_answer", claiming)
 
 
+def passes_every_hub(patch: pytest.MonkeyPatch) -> None:
+    """An index of relationships never waits for a chunked deletion."""
+
+    async def spares(*_: object) -> bool:
+        return True
+
+    patch.setattr(VersionSource, "_spares", spares)
+
+
+def ignores_removed_labels(patch: pytest.MonkeyPatch) -> None:
+    """A change concerns an index only by the labels that it leaves."""
+    labels_of = version_scans.changed_labels
+    patch.setattr(
+        version_scans,
+        "changed_labels",
+        lambda values: {(kind, (), after) for kind, _, after in labels_of(values)},
+    )
+
+
 def _seen_by(broken: Break, rule: str, schedule: schedules.Schedule, **fields: Any) -> Mutant:
     scenario = partial(schedules.play_searched, schedule)
     fields = {"checker": "schedule", "within": 3} | fields
@@ -169,6 +189,16 @@ MUTANTS = [
         checker="index against scan",
         within=3,
         quick=False,
+    ),
+    _seen_by(
+        passes_every_hub,
+        "an index of relationships waits for the deletion of a hub that has its types",
+        schedules.search_beside_a_hub,
+    ),
+    _seen_by(
+        ignores_removed_labels,
+        "an index reads the changes of entities that had its labels",
+        schedules.search_after_each_change,
     ),
     _seen_by(
         finds_deleted_entities,

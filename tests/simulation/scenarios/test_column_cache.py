@@ -81,7 +81,7 @@ def test_peers_of_an_older_release_leave_the_reads_to_the_store(monkeypatch):
         with monkeypatch.context() as patch:
             for known in handlers:
                 patch.delitem(known, "versions")
-            patch.setattr(VersionSource, "_snapshot", None)  # no local work is done in vain
+            patch.setattr(VersionSource, "_scan", None)  # no local work is done in vain
             assert await stored_or_cached(node) == [0] * 4
         assert (metrics_of(node).hits, metrics_of(node).misses) == (0, 1)
         await asyncio.sleep(1.5)

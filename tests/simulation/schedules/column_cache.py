@@ -33,6 +33,7 @@ from cluster_core.graph.requests.operations import (
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.scan.scatter_gather import ScatterGather
 from cluster_core.txn.detach import EdgeDeletion
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.held import hold_back
 from tests.simulation.harness.eager_cache import eager_cache
 from tests.simulation.harness.id_collisions import few_ids
@@ -56,10 +57,12 @@ Schedule = Callable[[World], Coroutine[Any, Any, None]]
 
 VALUES: Final = "MATCH (v) RETURN v.n"
 _EDGES: Final = "MATCH (a)-[e]->(b) RETURN e.n"
+_EDGE_VALUES: Final = "MATCH ()-[e]->() RETURN e.n"
 _HELD_S: Final = 0.1
 """Long enough for a read that does not wait to finish, and shorter than every timeout."""
 _RETENTION_S: Final = 1.0
 
+_CHUNKED: Final = replace(IDLE, limits=replace(IDLE.limits, detach_step_edges_max=1))
 _FORGETFUL: Final = replace(
     IDLE, replication=replace(IDLE.replication, history_retention_ms=int(1000 * _RETENTION_S))
 )
@@ -149,20 +152,52 @@ async def read_beside_intents(world: World) -> None:
     assert await reading == [1] * 4, "an acknowledged transaction is not seen"
 
 
+async def _with_hub(world: World) -> tuple[SimNode, Digest]:
+    """Return a server and a hub. Its cache has edges of the hub in the base and in the tail."""
+    node, (hub, *others) = world.nodes[0], (await populated(world)).values()
+    await execute(node, CreateEdge("U", others[0], others[1], {"n": 0}))
+    for source, target in [(hub, hub), (hub, others[0]), *((other, hub) for other in others)]:
+        edge = await execute(node, CreateEdge("T", source, target, {"n": 2}))
+        if target != hub:
+            await cached(node, _EDGES)
+        await execute(node, UpdateEdge(edge.digest, {"n": 1}, source))
+    return node, hub
+
+
 async def read_during_a_chunked_deletion(world: World) -> None:
     """A vertex is deleted, and only locks stand for the deletion of its edges."""
-    node, (hub, *others) = await _warm(world)
-    for other in others:
-        await execute(node, CreateEdge("T", other, hub, {"n": 1}))
-    assert await cached(node, _EDGES) == [1] * 3
+    node, hub = await _with_hub(world)
     with pytest.MonkeyPatch.context() as patch:
         go_on = hold_back(patch, EdgeDeletion, "delete_edges")
         deletion = asyncio.ensure_future(execute(node, DeleteNode(hub, detach=True)))
         await asyncio.sleep(_HELD_S)
-        reading = await _begun(cached(node, "MATCH ()-[e]->() RETURN count(e)"))
+        await execute(node, CreateNode((), {}))
+        reading = await _begun(cached(node, _EDGE_VALUES))
+        assert reading.done(), "the cache waits for the deletion"
+        go_on.set()
+    deleted = (await deletion).timestamp
+    assert await reading == [0], "edges have outlived their vertex"
+    assert await cached(node, _EDGE_VALUES) == [0]
+    assert await cached(node, _EDGE_VALUES, as_of=deleted) == [0], "edges end after their vertex"
+    assert await cached(node, _EDGE_VALUES, as_of=deleted - 1) == [0] + [1] * 5
+
+
+async def read_before_a_hub_is_committed(world: World) -> None:
+    """The deletion of a hub is prepared, and commits below the snapshot of a read."""
+    node, hub = await _with_hub(world)
+    with pytest.MonkeyPatch.context() as patch:
+        commit = hold_back(patch, TwoPhaseCommit, "_commit")
+        go_on = hold_back(patch, EdgeDeletion, "delete_edges")
+        deletion = asyncio.ensure_future(execute(node, DeleteNode(hub, detach=True)))
+        await asyncio.sleep(_HELD_S)
+        reading = await _begun(cached(node, _EDGE_VALUES))
+        assert not reading.done(), "the cache does not wait for the decision"
+        commit.set()
+        await asyncio.sleep(_HELD_S)
+        assert reading.done(), "the cache waits for the deletion"
         go_on.set()
     await deletion
-    assert await reading == [0], "edges have outlived their vertex"
+    assert await cached(node, _EDGE_VALUES) == [0], "edges have outlived their vertex"
 
 
 async def _a_past(node: SimNode, vertices: list[Digest]) -> Timestamp:
@@ -440,9 +475,8 @@ async def look_up_by_a_dropped_constraint(world: World) -> None:
 SCHEDULES: Final[dict[Schedule, ClusterConfig]] = {
     read_at_a_lagging_replica: IDLE,
     read_beside_intents: IDLE,
-    read_during_a_chunked_deletion: replace(
-        IDLE, limits=replace(IDLE.limits, detach_step_edges_max=1)
-    ),
+    read_during_a_chunked_deletion: _CHUNKED,
+    read_before_a_hub_is_committed: _CHUNKED,
     read_the_past_before_a_version: IDLE,
     read_the_past_before_an_intent: IDLE,
     read_without_a_snapshot: IDLE,

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import pytest
@@ -19,11 +20,20 @@ from cluster_core.coordinator.derived.search import local_index
 from cluster_core.coordinator.statements.writes import cid_assignment
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import Conflict
+from cluster_core.txn.detach import EdgeDeletion
 from tests.simulation.clients.search import INDEXES
 from tests.simulation.harness.eager_search import eager_search
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules import divergence
-from tests.simulation.schedules.steps import AT_HOME_S, IDLE, leading, replica_of, settle, table_of
+from tests.simulation.schedules.steps import (
+    AT_HOME_S,
+    IDLE,
+    held,
+    leading,
+    replica_of,
+    settle,
+    table_of,
+)
 
 Schedule = Callable[[World], Coroutine[Any, Any, None]]
 
@@ -35,6 +45,8 @@ _SEARCH: Final = (
     "RETURN toInteger(round(sqrt(1 / score - 1)))"
 )
 """Returns the numbers in the index, from their scores: it reads no entity."""
+
+_SEARCH_EDGES: Final = "CALL db.index.vector.queryRelationships('close', 1, [0]) YIELD score"
 
 _RETENTION_S: Final = 3.0
 _FORGETFUL: Final = replace(
@@ -113,6 +125,29 @@ async def write_after_a_search(world: World) -> None:
     except Conflict:
         return
     raise AssertionError("committed after a write that its search has not seen")
+
+
+async def search_beside_a_hub(world: World) -> None:
+    """Two hubs are deleted in turn. Only the second has relationships that are indexed."""
+    node, *_ = await indexed(world)
+    await cypher(node, INDEXES["close"])
+    for kind in ("OTHER", "CITES"):
+        star = f"UNWIND range(1, 4) AS x CREATE (h)<-[:{kind} {{v: [x]}}]-()"
+        await cypher(node, f"CREATE (h:Doc:Hub {{v: [7]}}) WITH h {star}")
+        assert await searched(node) == [1, 2, 3, 7]
+        with held(EdgeDeletion, "delete_edges") as calls:
+            deletion = asyncio.ensure_future(cypher(node, "MATCH (h:Hub) DETACH DELETE h"))
+            await world.until(partial(bool, calls), 5, "the commit")
+            nodes = asyncio.ensure_future(searched(node))
+            edges = asyncio.ensure_future(cypher(node, _SEARCH_EDGES))
+            await asyncio.sleep(0.3)
+            assert nodes.done(), "a search of nodes waits for the deletion of edges"
+            assert edges.done() or kind == "CITES", "a search waits for edges of another type"
+        await deletion
+        assert await nodes == [1, 2, 3], "a deleted node is found"
+        assert not (await edges).rows, "a deleted relationship is found"
+    indexes = node.cluster.node.default.searches.local.values()
+    assert [it.current.rows.live_count for it in indexes] == [3, 0], "deleted edges are indexed"
 
 
 async def restart_after_collection(world: World) -> None:
@@ -198,6 +233,10 @@ async def search_shards_after_a_move(world: World) -> None:
 
 
 _CLUSTERS: Final[dict[Schedule, tuple[int, ClusterConfig]]] = {
+    search_beside_a_hub: (
+        3,
+        replace(IDLE, limits=replace(IDLE.limits, transaction_detach_edges_max=2)),
+    ),
     search_shards_after_a_move: (6, IDLE),
     restart_after_collection: (4, replace(_FORGETFUL, partition_count=1)),
     search_a_repaired_replica: (3, divergence.CONFIG),

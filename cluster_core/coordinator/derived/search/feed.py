@@ -26,6 +26,7 @@ from cluster_core.coordinator.derived.version_source import (
 )
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.read.queries import Queries
+from cluster_core.graph.evaluation.footprint import ReadScope
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.blocks import encode_properties
 from cluster_core.graph.model.records import (
@@ -82,25 +83,48 @@ class VersionFeed:
         """Return the cursor of an index that has read nothing."""
         return ChangeCursor(self._router, self._epoch)
 
+    async def snapshot(
+        self,
+        index: IndexDefinition,
+        structure: Structure[Any, Any],
+        partitions: list[Partition],
+        point: ReadPoint,
+        cursor: ChangeCursor,
+    ) -> AsyncGenerator[tuple[list[Change], float], None]:
+        """Yield the entries at ``point``, with the share read so far. Raises a KotobaError."""
+        pages = self._source.snapshot(partitions, point, cursor, scope=_scope_of(index))
+        async with aclosing(pages):
+            async for page in pages:
+                changes = await _changes_of(index, structure, page, point.timestamp, True)
+                yield changes, (len(cursor.states) + page.partial) / len(partitions)
+                if page.after:
+                    await give_way()
+
     async def changes(
         self,
         index: IndexDefinition,
         structure: Structure[Any, Any],
         partitions: list[Partition],
         point: ReadPoint,
-        since: Timestamp | None,
+        since: Timestamp,
         states: dict[Partition, PartitionState],
     ) -> AsyncGenerator[list[Change], None]:
-        """Yield the snapshot at ``point``, or with ``since`` the later changes up to it.
+        """Yield the changes above ``since``, up to ``point``.
 
         Finished partitions are entered in ``states``. Raises a KotobaError.
         """
         for server, some in self._source.by_server(partitions, point).items():
-            async with aclosing(self._source.pages(server, some, point, since, states)) as pages:
+            pages = self._source.pages(server, some, point, since, states, scope=_scope_of(index))
+            async with aclosing(pages):
                 async for page in pages:
-                    yield await _changes_of(index, structure, page, point.timestamp, since is None)
-                    if len(page.finished) < len(some):
+                    yield await _changes_of(index, structure, page, point.timestamp, False)
+                    if page.after:
                         await give_way()
+
+
+def _scope_of(index: IndexDefinition) -> ReadScope:
+    assert index.search is not None
+    return ReadScope(EDGE if index.for_relationships else VERTEX, index.search.labels)
 
 
 async def _changes_of(
@@ -110,8 +134,8 @@ async def _changes_of(
     upto: Timestamp,
     is_snapshot: bool,
 ) -> list[Change]:
-    assert index.search is not None
-    kind, labels = EDGE if index.for_relationships else VERTEX, frozenset(index.search.labels)
+    """A server of an earlier release sends all stored versions, whatever the scope."""
+    kind, labels = (scope := _scope_of(index)).kind, frozenset(scope.labels)
     changes, time_slice = list[Change](), TimeSlice(_SLICE_US)
     deletions, previous = set(page.deletions), b""
     for at, (key, record) in enumerate(zip(page.keys, page.records, strict=True)):

@@ -477,19 +477,17 @@ class LocalIndex:
         def is_replacement() -> bool:
             return self.current is not None and not is_historic
 
-        pages = self._feed.changes(
-            definition, content.structure, partitions, point, None, cursor.states
-        )
+        pages = self._feed.snapshot(definition, content.structure, partitions, point, cursor)
         self._unfinished.append(content)
         try:
             async with aclosing(pages):
-                async for page in pages:
+                async for page, progress in pages:
                     size = sum(change.size_bytes for change in page) // 2
                     if is_replacement():  # outdated content must not make the budget refuse it
                         self.find_room(content, size + SMALL_BYTES)
                     await self._resources.memory.admit_page(size)
                     await self._apply(content, page)
-                    self.progress = len(cursor.states) / len(partitions)
+                    self.progress = progress
             if not is_historic:
                 await self._drain(content)
         finally:
