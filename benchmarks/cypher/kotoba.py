@@ -52,11 +52,15 @@ class Kotoba:
         self.constrain("Customer")
 
     def import_tables(self, tables: Sequence[Table]) -> None:
+        self.bulk_load(self.write_tables(tables))
+
+    def write_tables(self, tables: Sequence[Table]) -> list[str]:
+        """Write a file for each table, and return the options of ``kotoba import`` for them."""
         options = []
         for table in tables:
             file = write_csv(self.cluster.folder / f"{table.name}.csv", _import_rows(table))
             options += ["--edges" if table.ends else "--nodes", f"{table.name}={file}"]
-        self.bulk_load(options)
+        return options
 
     def start(self) -> None:
         self.cluster.start()

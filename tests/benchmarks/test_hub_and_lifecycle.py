@@ -1,0 +1,19 @@
+"""Runs the benchmarks of a hub's deletion and of a large graph's operations on little data."""
+
+import pytest
+
+from benchmarks import hub, lifecycle
+
+pytestmark = [pytest.mark.slow, pytest.mark.full]
+
+
+def test_every_read_is_timed_beside_the_deletion(tmp_path):
+    results = hub.measure(tmp_path, 0.002, 1, 0)
+    assert results.relationships == 200
+    assert sum(line.startswith("|") for line in hub.report(results)) == 2 + len(results.idle) == 7
+
+
+def test_no_request_fails_beside_any_operation(tmp_path):
+    steps = lifecycle.measure(tmp_path, 0.002, 2)
+    assert [failure for step in steps for failure in step.failures] == []
+    assert sum(len(step.latencies_ms) for step in steps) > len(list(lifecycle.report(steps))) == 8
