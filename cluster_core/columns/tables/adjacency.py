@@ -19,7 +19,7 @@ thousands of small types would each take memory for all vertices.
 _FILTERED_MIN: Final = 1_000
 """From this many lookups on, a filter first rejects most of those that would find nothing."""
 
-_FILTER_BITS_MAX: Final = 25
+_FILTER_BITS_MAX: Final = 28
 _WINDOW: Final = 1 << 15
 _WINDOW_STRIDE: Final = 40_503
 
