@@ -127,7 +127,8 @@ class QueryHost(Protocol):
         """Wait for the intents, prepared at or below ``timestamp``, that could change a read.
 
         - Records (only ``names``): those that hold more than a SHARED lock on one of them.
-        - A scan (only ``scope``): those whose footprint overlaps it.
+        - A scan (only ``scope``): those whose footprint overlaps it, except the lock of a hub that
+          is known to have no edge of its types.
         - Adjacency lists (both): those with such a footprint and any lock on one of the vertices.
         - Neither: all that write. ``skip_detach_locks`` skips the intents of :meth:`detaching` that
           write nothing themselves; it is for callers that settle the ends of each edge.

@@ -44,8 +44,7 @@ from cluster_core.coordinator.derived.version_scans import Run
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import NoLeader, OutcomeUnknown, Overloaded, StorageDamaged, Unavailable
 from cluster_core.graph.evaluation.footprint import ReadScope
-from cluster_core.graph.model.records import EDGE, stripped
-from cluster_core.replication.locking.intents import StoredIntent
+from cluster_core.graph.model.records import stripped
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
@@ -372,29 +371,11 @@ class VersionSource:
         """
         reads = self._reads
         await reads.wait_applied(partition, point.applied[partition])
-        if scope is not None and scope.kind == EDGE and reads.detaching(partition):
-            holds = (it for it in self._replica(group_of(partition)).intents.stored() if it.detach)
-            passes_hubs = all([await self._spares(it, point, scope.labels) for it in holds])
         while True:
             with suppress(ReadAgain):
                 return await reads.settle(
                     partition, point.timestamp, None, scope=scope, skip_detach_locks=passes_hubs
                 )
-
-    async def _spares(self, hold: StoredIntent, point: ReadPoint, types: Sequence[str]) -> bool:
-        """Return True if a local replica shows that a chunked deletion has no edge of ``types``.
-
-        The hub's partition lists each of its edges, or the tombstone until that is collected.
-        """
-        hub, home = hold.detach, self._router.partitions.of(hold.detach)
-        if (group := group_of(home)) not in self._router.replicas or home not in point.applied:
-            return False
-        await self._reads.wait_applied(home, point.applied[home])
-        lists = (it(group, hub, name) for name in types for it in (keys.out_prefix, keys.in_prefix))
-        first = self._reads.engine.first
-        return self._replica(group).horizon < hold.prepared and not any(
-            first(DATA, prefix, keys.after(prefix)) for prefix in lists
-        )
 
     def _replica(self, group: GroupId) -> Replica:
         replica = self._router.replicas.get(group)

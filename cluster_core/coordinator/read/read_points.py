@@ -16,7 +16,7 @@ import msgspec
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock, format_timestamp, wall_of
-from cluster_core.common.ports import Engine
+from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.scheduling.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
 from cluster_core.common.scheduling.scheduler import lose_priority
 from cluster_core.common.types import (
@@ -41,17 +41,20 @@ from cluster_core.errors import (
     NoLeader,
     OutcomeUnknown,
 )
-from cluster_core.graph.evaluation.footprint import ReadScope
+from cluster_core.graph.evaluation.footprint import ANY_LABEL, ReadScope
 from cluster_core.graph.indexes.definitions import IndexDefinition
 from cluster_core.graph.model.entities import Entity
-from cluster_core.graph.model.records import decode_record, edge_ends, is_named
+from cluster_core.graph.model.records import EDGE, decode_record, edge_ends, is_named
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.locking.intents import StoredIntent
+from cluster_core.replication.locking.segments import transaction_of
 from cluster_core.replication.messaging.rpc import decoded
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.replication.waiters import Waiters
 from cluster_core.scan.host import ReadAgain, ReadPoint
 from cluster_core.scan.local import run_task_bytes
+from cluster_core.storage import keys
 
 __all__ = ["Reads"]
 
@@ -61,6 +64,9 @@ log = logging.getLogger("kotoba.reads")
 
 ELSEWHERE_S: Final = 0.3
 """The timeout of a forwarded point read: a little over two intercontinental round trips."""
+
+HOLD_POLL_S: Final = 0.05
+"""A scan that waits for the deletion of a hub checks this often whether it has to."""
 
 SMALL_INTENT_BYTES: Final = 1_024
 """A larger intent is probably one partition's share of a batch, which is long work."""
@@ -406,16 +412,41 @@ class Reads:
         replica = self._router.replicas.get(group_of(partition))
         if replica is None:
             raise self._no_replica(partition)
-        undecided = replica.intents.undecided
-        while (
-            intent := undecided(timestamp, names, scope=scope, skip_detach_locks=skip_detach_locks)
-        ) is not None:
+        intents = replica.intents
+        by_type = names is None and scope is not None and scope.kind == EDGE
+        while True:
+            holds = intents.holds() if by_type and intents.detaching else []
+            passes = bool(holds) and all(self._spares(it, scope) for it in holds)
+            intent = intents.undecided(
+                timestamp, names, scope=scope, skip_detach_locks=skip_detach_locks or passes
+            )
+            if intent is None:
+                break
             if intent.detach or intent.written_bytes > SMALL_INTENT_BYTES:
                 lose_priority()
-            commit = await self._block(replica.intents.decided(intent.transaction))
-            if commit > timestamp:
-                raise ReadAgain(commit)
+            decided = self._block(intents.decided(intent.transaction))
+            with suppress(TimeoutError):  # the hub's partition may have locked it by then
+                commit = await (asyncio.wait_for(decided, HOLD_POLL_S) if holds else decided)
+                if commit > timestamp:
+                    raise ReadAgain(commit)
         replica.require_intact()
+
+    def _spares(self, hold: StoredIntent, scope: ReadScope | None) -> bool:
+        """Return True if a local replica shows that a chunked deletion has no edge in ``scope``.
+
+        Once the hub is locked in its own partition, that lists each of its edges, or the tombstone
+        until it is collected.
+        """
+        hub, owner = hold.detach, transaction_of(hold.transaction)
+        home = self._router.replicas.get(self.partitions.group_of(hub))
+        if home is None or scope is None or ANY_LABEL in scope.labels:
+            return False
+        locks = ((it.detach, transaction_of(it.transaction)) for it in home.intents.holds())
+        if home.failed or home.horizon >= hold.prepared or (hub, owner) not in locks:
+            return False
+        sides = keys.out_prefix, keys.in_prefix
+        lists = (side(home.group, hub, label) for label in scope.labels for side in sides)
+        return not any(self.engine.first(DATA, prefix, keys.after(prefix)) for prefix in lists)
 
 
 def _unconfirmed() -> NoLeader:

@@ -240,6 +240,10 @@ class IntentIndex:
     def stored(self) -> list[StoredIntent]:
         return [intent for intent, _ in self._intents.values()]
 
+    def holds(self) -> list[StoredIntent]:
+        """The intents of chunked deletions."""
+        return [intent for intent, _ in self._intents.values() if intent.detach]
+
     def all(self) -> list[Intent]:
         """All intents, fully decoded."""
         return [decode_intent(encode_intent(intent)) for intent in self.stored()]

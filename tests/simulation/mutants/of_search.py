@@ -11,7 +11,8 @@ from cluster_core.coordinator.derived import version_scans
 from cluster_core.coordinator.derived.search import sharded
 from cluster_core.coordinator.derived.search.local_index import Content, LocalIndex
 from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
-from cluster_core.coordinator.derived.version_source import ChangeCursor, VersionSource
+from cluster_core.coordinator.derived.version_source import ChangeCursor
+from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.statements.execution.index_search import IndexSearch
 from cluster_core.search import saved
 from cluster_core.search.rows import VersionedRows
@@ -157,11 +158,7 @@ def answers_for_a_missing_partition(patch: pytest.MonkeyPatch) -> None:
 
 def passes_every_hub(patch: pytest.MonkeyPatch) -> None:
     """An index of relationships never waits for a chunked deletion."""
-
-    async def spares(*_: object) -> bool:
-        return True
-
-    patch.setattr(VersionSource, "_spares", spares)
+    patch.setattr(Reads, "_spares", lambda *_: True)
 
 
 def ignores_removed_labels(patch: pytest.MonkeyPatch) -> None:

@@ -15,17 +15,23 @@ from cluster_core.coordinator.derived import cache_builds, version_source
 from cluster_core.coordinator.derived.version_source import VersionSource
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.errors import NoLeader, OutcomeUnknown, TooLarge
+from cluster_core.graph.requests.operations import DeleteNode
+from cluster_core.scan.plan import FindNodes
 from cluster_core.txn.detach import EdgeDeletion
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.clients.search import INDEXES
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import search
 from tests.simulation.schedules.column_cache import cached, play_cached, stored_or_cached
 from tests.simulation.schedules.search import cypher, play_searched, searched
-from tests.simulation.schedules.steps import AT_HOME_S, IDLE, held, settle
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, execute, held, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
-HUBS = replace(IDLE, limits=replace(IDLE.limits, transaction_detach_edges_max=2))
+HUBS = replace(
+    IDLE, limits=replace(IDLE.limits, transaction_detach_edges_max=2, detach_step_edges_max=2)
+)
+WITHOUT_CACHE = replace(IDLE.storage, column_cache_bytes_max=0)
 EDGES = "MATCH ()-[e]->() RETURN e.n"
 
 
@@ -61,8 +67,7 @@ def test_a_search_index_reads_only_its_labels(records_read):
         await cypher(node, "MATCH (v:Doc) REMOVE v:Doc")
         assert (await stored_or_cached(node, find), len(records_read)) == ([2, 3], 5)
 
-    without_cache = replace(IDLE, storage=replace(IDLE.storage, column_cache_bytes_max=0))
-    play_searched(scenario, 0, nodes=1, config=without_cache)
+    play_searched(scenario, 0, nodes=1, config=replace(IDLE, storage=WITHOUT_CACHE))
 
 
 @pytest.mark.parametrize("spokes", [6, 60], ids=["advanced", "beyond the tail"])
@@ -84,6 +89,35 @@ def test_the_cache_serves_while_the_edges_of_a_hub_are_deleted(nodes, spokes):
         assert node.cluster.node.column_metrics.builds == (1 if spokes == 6 else 2)
 
     play_cached(scenario, 0, nodes=nodes, config=HUBS)
+
+
+@pytest.mark.parametrize("statement", [True, False], ids=["Cypher", "JSON"])
+def test_a_scan_of_the_store_waits_only_for_a_hub_with_its_type(statement):
+    async def scenario(world):
+        await settle(world, AT_HOME_S)
+        node = world.nodes[0]
+        star = "UNWIND range(1, 6) AS i CREATE (h)<-[:T]-()"
+        await cypher(node, f"CREATE (:A)-[:U]->(), (h:Hub) WITH h {star}")
+        (hub,) = (await node.ask(lambda it: it.execute_query(FindNodes(labels=("Hub",))))).rows
+        with held(EdgeDeletion, "delete_edges"), held(TwoPhaseCommit, "_commit") as commits:
+            deletion = asyncio.ensure_future(
+                cypher(node, "MATCH (h:Hub) DETACH DELETE h")
+                if statement
+                else execute(node, DeleteNode(hub.digest, detach=True))
+            )
+            await world.until(lambda: bool(commits), 5, "the prepare")
+            counts = [
+                asyncio.ensure_future(stored_or_cached(node, f"MATCH {pattern} RETURN count(*)"))
+                for pattern in ("(:Hub)", "()-[:U]->()", "()-[:T]->()", "()-->()")
+            ]
+            await asyncio.sleep(0.1)
+            commits[0].set()
+            await asyncio.sleep(0.3)
+            assert [it.done() for it in counts] == [True, True, False, False]
+        await deletion
+        assert await asyncio.gather(*counts) in ([[0], [1], [0], [1]], [[1], [1], [6], [7]])
+
+    play(0, scenario, config=replace(HUBS, storage=WITHOUT_CACHE))
 
 
 def failing_pages(monkeypatch, error, every):
