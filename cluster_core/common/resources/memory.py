@@ -82,7 +82,7 @@ _UNLIMITED: Final = 1 << 62
 _INTERPRETER_BYTES: Final = 192 << 20
 """Python and its libraries, with the small caches of log entries, plans and responses."""
 _SLACK_BYTES_MAX: Final = 1 << 30
-_BLOCK_CACHE_BYTES_MAX: Final = 128 << 20
+_UNBUDGETED_CACHE_BYTES: Final = 128 << 20
 _WRITE_BUFFER_BYTES_MAX: Final = 64 << 20
 _WRITE_BUFFERS: Final = 8
 """Four each for the log and the data."""
@@ -166,7 +166,10 @@ class MemoryBudget:
     def __init__(self, total_bytes: int | None = None) -> None:
         self.total_bytes: Final = total_bytes
         total = _UNLIMITED if total_bytes is None else total_bytes
-        self.block_cache_bytes: Final = min(total // 32, _BLOCK_CACHE_BYTES_MAX)
+        self.block_cache_bytes: Final = (
+            total_bytes // 32 if total_bytes else _UNBUDGETED_CACHE_BYTES
+        )
+        """It also holds the indexes and filters of the SST files, which grow with the store."""
         self.write_buffer_bytes: Final = min(total // 64, _WRITE_BUFFER_BYTES_MAX)
         self._slack_bytes = min(total // 8, _SLACK_BYTES_MAX)
         """For replication, and for errors of the estimates."""

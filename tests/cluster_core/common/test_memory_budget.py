@@ -48,6 +48,10 @@ def test_a_large_machine_gives_the_store_its_full_caches(total):
     assert (budget.block_cache_bytes, budget.write_buffer_bytes) == (128 * MIB, 64 * MIB)
 
 
+def test_the_block_cache_grows_with_the_budget():
+    assert MemoryBudget(64 << 30).block_cache_bytes == 2 << 30
+
+
 async def test_caches_shrink_only_as_far_as_needed_the_smallest_first(budget, caplog):
     large = Cache(budget, "column_cache", budget.capacity_bytes - 60 * MIB).reservation
     small = Cache(budget, "record_cache", 60 * MIB).reservation
