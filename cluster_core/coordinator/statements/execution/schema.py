@@ -31,6 +31,9 @@ NAME_MAX: Final = 256
 """The longest name, in characters. It enters the log of every partition."""
 _INDEXES_PER_TURN: Final = 1_000
 POLL_INTERVAL_S: Final = 0.05
+POLL_INTERVAL_S_MAX: Final = 0.2
+POLL_BACKOFF: Final = 1.2
+"""The polls of a long build become rarer, because each reads in every partition."""
 LAST_POLL_MS: Final = 250
 """A wait for a constraint ends this long before its deadline, to report the build's progress."""
 SMALL_BUILD_S: Final = 1.0
@@ -106,6 +109,7 @@ class Schema:
         that violates it. Raises SchemaError if it is dropped.
         """
         current: IndexDefinition | None = declared
+        pause_s = POLL_INTERVAL_S
         while activity.reason is None:
             if current is None:
                 raise _creation_failed("it was dropped while it was being built")
@@ -123,7 +127,8 @@ class Schema:
             if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
-            await asyncio.sleep(POLL_INTERVAL_S)
+            await asyncio.sleep(pause_s)
+            pause_s = min(pause_s * POLL_BACKOFF, POLL_INTERVAL_S_MAX)
             with _after_declaring():
                 current = await self._table.current(declared, deadline)
         return None
