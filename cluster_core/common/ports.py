@@ -143,6 +143,12 @@ class Engine(Protocol):
         """
         ...
 
+    def sweep(self, prefixes: list[bytes], size: int) -> list[bytes]:
+        """The first value in ``DATA`` under each prefix, or ``b""``, until they reach ``size``
+        bytes. For one pass over many ascending keys: it bypasses the block cache.
+        """
+        ...
+
     def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> Scan:
         """The pairs with ``begin <= key < end``, in key order, as of the moment of the call."""
         ...

@@ -185,6 +185,14 @@ class Evaluation:
         found = self.newest(user_key)
         return b"" if found is None else found[1]
 
+    def records(self, user_keys: list[bytes], size: int) -> list[bytes]:
+        """Like :meth:`record` for each key, until the applied values reach ``size`` bytes."""
+        values = self._engine.sweep(user_keys, size)
+        if versions := self._versions:
+            pairs = zip(user_keys, values, strict=False)
+            return [versions[key][1] if key in versions else value for key, value in pairs]
+        return values
+
     def stored(self, begin: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         """The pairs that are applied, without those in flight."""
         return self._engine.scan(DATA, begin, end)

@@ -242,6 +242,10 @@ class MemoryEngine:
     def firsts(self, prefixes: list[bytes], low: bytes) -> list[_Pair]:
         return [pair for it in prefixes if (pair := self.first(DATA, it + low, it + ALL_VERSIONS))]
 
+    def sweep(self, prefixes: list[bytes], size: int) -> list[bytes]:
+        pairs = (self.first(DATA, it, it + ALL_VERSIONS) for it in prefixes)
+        return leading(((b"", pair[1] if pair else b"") for pair in pairs), size)[1]
+
     def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> _MemoryScan:
         self._check_open()
         scan = _MemoryScan(self, self._families.maps[family], begin, end, reverse)

@@ -20,7 +20,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from typing import Annotated, Final
+from itertools import compress
+from operator import itemgetter
+from typing import Annotated, Final, cast
 
 import msgspec
 
@@ -28,6 +30,7 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.deadlines import within
+from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.common.types import Digest, EntityId, NodeId, Partition, Timestamp, group_of
 from cluster_core.errors import Unavailable
 from cluster_core.graph.evaluation.parts import LockKind
@@ -35,12 +38,12 @@ from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.graph.indexes.unique import (
     DROPPED,
     UniqueKey,
+    keys_in_index,
     lock_of,
-    partition_of_key,
-    unique_key,
+    partitions_of_keys,
 )
 from cluster_core.graph.model.records import all_properties, record_entity
-from cluster_core.graph.model.work import BACKFILL_WORK, record_slices
+from cluster_core.graph.model.work import BACKFILL_BYTES, BACKFILL_WORK, record_slices
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.messaging.methods import Method
 from cluster_core.replication.replica import Replica
@@ -50,20 +53,21 @@ from cluster_core.storage import keys
 __all__ = ["ClaimBatch", "KeyClaims"]
 
 CLAIMS_MAX: Final = 1_000
-"""Claims in one log entry: about 4 ms of evaluation and 80 kB."""
+"""Claims in one log entry: about 2 ms of evaluation and 80 kB."""
 
 REQUESTS_MAX: Final = 8
 """Requests that one server has in flight, to leave capacity for clients."""
 
 _Key = Annotated[UniqueKey, msgspec.Meta(min_length=36, max_length=36)]
 _Vertex = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
+_Claim = tuple[_Key, _Vertex]
 
 
 class _Request(msgspec.Struct, array_like=True, frozen=True):
     group: Annotated[int, msgspec.Meta(ge=1, lt=1 << 16)]
     index_id: int
     read_at: Timestamp
-    claims: list[tuple[_Key, _Vertex]]
+    claims: list[_Claim]
 
 
 _CLAIM: Final = Method("index.claim", _Request, list[_Vertex])
@@ -76,9 +80,7 @@ class ClaimBatch:
         self._index = index
         self._engine = engine
         self._partitions = partitions
-        self._claims: dict[Partition, list[tuple[UniqueKey, Digest]]] = {
-            partition: [] for partition in partitions
-        }
+        self._claims: dict[Partition, list[_Claim]] = {partition: [] for partition in partitions}
         self._read_at: Timestamp = keys.TIMESTAMP_MAX
         """Every change that a read has missed commits above this time."""
 
@@ -90,25 +92,25 @@ class ClaimBatch:
         undecided = (intent.prepared - 1 for intent in replica.intents.stored())
         self._read_at = min(self._read_at, replica.applied_timestamp, *undecided)
         prefix = keys.table_prefix(replica.group, keys.ENTITY)
-        found = self._engine.firsts([prefix + vertex for vertex in vertices], b"")
-        live = [pair for pair in found if pair[1]]
-        records = [record for _, record in live]
+        records = self._engine.sweep([prefix + vertex for vertex in vertices], BACKFILL_BYTES)
         run, _ = next(iter(record_slices(records, BACKFILL_WORK)))
-        if run.stop < len(live):
-            vertices = vertices[: vertices.index(keys.entity_id(live[run.stop][0]))]
-        contents = all_properties(records[run], self._index.unique)
-        index, names, claims = self._index.id, self._index.unique, self._claims
-        for (stored, record), properties in zip(live[run], contents, strict=True):
-            key = unique_key(index, [properties.get(name) for name in names])
-            if key is not None:
-                vertex = record_entity(keys.entity_id(stored), record)
-                claims[partition_of_key(key, self._partitions)].append((key, vertex))
+        vertices, records = vertices[run], records[run]
+        live, records = compress(vertices, records), list(filter(None, records))
+        names = self._index.unique
+        contents = list(all_properties(records, names))
+        columns = [[properties.get(name) for properties in contents] for name in names]
+        found = keys_in_index(self._index.id, columns)
+        claims = compress(zip(found, map(record_entity, live, records), strict=True), found)
+        partitions = partitions_of_keys(filter(None, found), self._partitions)
+        for partition, claim in zip(partitions, claims, strict=True):
+            self._claims[partition].append(cast("_Claim", claim))
         return vertices
 
     def requests(self) -> Iterator[_Request]:
+        """Each request has a key range of its own, which its leader reads and writes in order."""
         for partition, claims in self._claims.items():
-            for at in range(0, len(claims), CLAIMS_MAX):
-                some = sorted(claims[at : at + CLAIMS_MAX])
+            claims.sort(key=itemgetter(0))
+            for some in in_chunks(claims, CLAIMS_MAX):
                 yield _Request(group_of(partition), self._index.id, self._read_at, some)
 
 
@@ -153,17 +155,18 @@ class KeyClaims:
         draft = replica.draft()
         draft.advance(self._clock.now())
         prefix, has_locks = keys.unique(request.group, b""), bool(evaluation.locks)
-        used = evaluation.newest_each([prefix + key for key, _ in request.claims])
-        owners = {entry[len(prefix) :]: owner for entry, (_, owner) in used.items()}
-        contested = []
-        for key, vertex in request.claims:
+        entries = [prefix + key for key, _ in request.claims]
+        owners = {entry: owner for entry, (_, owner) in evaluation.newest_each(entries).items()}
+        contested, assigned = [], []
+        for entry, (key, vertex) in zip(entries, request.claims, strict=True):
             if has_locks and _is_locked(evaluation, key):
                 contested.append(vertex)
-            elif key not in owners:
-                owners[key] = vertex
-                draft.write(prefix + key, vertex, draft.timestamp)
-            elif owners[key] != vertex:
+            elif entry not in owners:
+                owners[entry] = vertex
+                assigned.append((entry, vertex))
+            elif owners[entry] != vertex:
                 contested.append(vertex)
+        draft.write_all(assigned, draft.timestamp)
         if draft:
             await replica.propose(draft, within(self._timeout_s))
         else:

@@ -11,7 +11,7 @@ from collections.abc import Container, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
@@ -46,12 +46,12 @@ from cluster_core.graph.indexes.definitions import (
 from cluster_core.graph.model.records import (
     EDGE,
     VERTEX,
+    all_properties,
     edge_ends,
     record_kind,
     record_labels,
-    record_properties,
 )
-from cluster_core.graph.model.work import BACKFILL_WORK, record_work
+from cluster_core.graph.model.work import BACKFILL_BYTES, BACKFILL_WORK, record_slices
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.waiters import ignore_outcome
@@ -59,8 +59,8 @@ from cluster_core.storage import keys, mvcc
 
 __all__ = ["Cursor", "PartitionIndexes"]
 
-ENTRIES_MAX: Final = 128
-"""Entities in one command of a backfill: some 50 kB of log."""
+ENTRIES_MAX: Final = 1_024
+"""Entities in one command of a backfill: about 8 ms of evaluation and 50 kB of log."""
 PACED_ENTRIES: Final = 48
 """The same while clients read: about one time slice of evaluation."""
 
@@ -82,6 +82,11 @@ LOCK_WAIT_S: Final = 0.05
 
 INTENT_WAIT_S: Final = 5.0
 """Longer than an orphaned intent lives. A partition that is stuck is retried at the next poll."""
+
+_LISTED_ID: Final = slice(-keys.TIMESTAMP_BYTES - ID_BYTES, -keys.TIMESTAMP_BYTES)
+"""The entity in the key of a label entry."""
+
+_Records = dict[EntityId, bytes]
 
 
 @dataclass(slots=True)
@@ -221,8 +226,14 @@ class PartitionIndexes:
         self.require_leading()
         prefix = keys.label_prefix(self.replica.group, kind, label)
         begin = prefix + after + keys.ALL_VERSIONS if after else prefix
-        found = mvcc.scan_newest(self._engine, begin, keys.after(prefix))
-        return [user_key[-ID_BYTES:] for user_key, _, _ in islice(found, count)]
+        found: list[EntityId] = []
+        for _, live in mvcc.visible_batches(
+            self._engine.scan(DATA, begin, keys.after(prefix)), keys.TIMESTAMP_MAX
+        ):
+            found += [key[_LISTED_ID] for key, _ in live]
+            if len(found) >= count:
+                break
+        return found[:count]
 
     async def backfill(self, definition: IndexDefinition, pacer: Pacer) -> None:
         """Finish a non-unique index that has a cursor."""
@@ -263,14 +274,13 @@ class PartitionIndexes:
         self, definition: IndexDefinition, kind: int, entities: list[EntityId]
     ) -> tuple[Draft, int, list[EntityId]]:
         """Return the entries of some leading entities, their number, and those that are locked."""
-        evaluation, draft, locked = self.evaluation, self._draft(), []
+        evaluation, draft = self.evaluation, self._draft()
         records = _leading_records(evaluation, entities)
-        for entity, record in records:
-            if evaluation.locks.conflict(_locks_of(evaluation, kind, entity), b""):
-                locked.append(entity)
-            elif (key := missing_entry(evaluation, definition, kind, entity, record)) is not None:
-                draft.write(key, PRESENT, draft.timestamp)
-        return draft, len(records), locked
+        locked = _locked(evaluation, records)
+        free = {entity: record for entity, record in records.items() if entity not in locked}
+        missing = _missing_entries(evaluation, definition, kind, free)
+        draft.write_all([(key, PRESENT) for key in missing], draft.timestamp)
+        return draft, len(records), list(locked)
 
     async def validate(self, constraint: IndexDefinition) -> None:
         """Continue to check the existing entities against the rule of a constraint with a cursor.
@@ -285,11 +295,9 @@ class PartitionIndexes:
                 return
             entities = self.labelled(kind, label, cursor.valid_upto, ENTRIES_MAX)
             cursor.violation, cursor.is_valid = "", not entities
-            for entity, record in _leading_records(self.evaluation, entities):
+            for entity, record in _leading_records(self.evaluation, entities).items():
                 if violation := _violation(constraint, entity, record):
-                    if not self.evaluation.locks.conflict(
-                        _locks_of(self.evaluation, kind, entity), b""
-                    ):
+                    if not _locked(self.evaluation, {entity: record}):
                         cursor.violation = violation  # else a transaction may be correcting it
                         cursor.paused_until = within(VIOLATION_PAUSE_S)
                     return
@@ -399,31 +407,30 @@ class PartitionIndexes:
         await self.replica.propose(draft, within(self._timeout_s))
 
 
-def _locks_of(
-    evaluation: Evaluation, kind: int, entity: EntityId
-) -> list[tuple[EntityId, LockKind]]:
+def _locked(evaluation: Evaluation, records: _Records) -> _Records:
+    """Return those of ``records`` that a transaction may change."""
+    table = evaluation.locks
+    if not table:
+        return {}
+    locks = {entity: _locks_of(entity, record) for entity, record in records.items()}
+    if not table.conflict(list(chain.from_iterable(locks.values())), b""):
+        return {}
+    return {entity: records[entity] for entity in locks if table.conflict(locks[entity], b"")}
+
+
+def _locks_of(entity: EntityId, record: bytes) -> list[tuple[EntityId, LockKind]]:
     """Return the locks to respect: the entity's and, for an edge, those of its ends, because a
     detach delete of an end removes the edge.
     """
-    locks = [(entity, LockKind.WRITE)]
-    if kind == EDGE and evaluation.locks:
-        found = evaluation.newest(keys.entity(evaluation.group, entity))
-        ends = () if found is None else edge_ends(found[1])
-        locks += [(id_of(end), LockKind.SHARED) for end in ends]
-    return locks
+    return [(entity, LockKind.WRITE), *((id_of(end), LockKind.SHARED) for end in edge_ends(record))]
 
 
-def _leading_records(
-    evaluation: Evaluation, entities: list[EntityId]
-) -> list[tuple[EntityId, bytes]]:
+def _leading_records(evaluation: Evaluation, entities: list[EntityId]) -> _Records:
     """Return as many entities as one step decodes, with their newest records, even in flight."""
-    found, work = [], 0
-    for entity in entities:
-        record = evaluation.record(keys.entity(evaluation.group, entity))
-        found.append((entity, record))
-        if (work := work + record_work(record)) >= BACKFILL_WORK:
-            break
-    return found
+    prefix = keys.table_prefix(evaluation.group, keys.ENTITY)
+    records = evaluation.records([prefix + entity for entity in entities], BACKFILL_BYTES)
+    run, _ = next(iter(record_slices(records, BACKFILL_WORK)))
+    return dict(zip(entities, records[run], strict=False))
 
 
 def _violation(constraint: IndexDefinition, entity: EntityId, record: bytes) -> str:
@@ -432,15 +439,21 @@ def _violation(constraint: IndexDefinition, entity: EntityId, record: bytes) -> 
     return next((error.detail for _, error in found), "")
 
 
-def missing_entry(
-    evaluation: Evaluation, definition: IndexDefinition, kind: int, entity: EntityId, record: bytes
-) -> bytes | None:
-    """Return the index key that an entity's newest ``record`` lacks, if any."""
-    if not record or record_kind(record) != kind or definition.label not in record_labels(record):
-        return None
-    value = entry_value(
-        indexed_by(definition), record_properties(record, properties_of(definition))
+def _missing_entries(
+    evaluation: Evaluation, definition: IndexDefinition, kind: int, records: _Records
+) -> list[bytes]:
+    """Return the index keys that these newest ``records`` lack, in order."""
+    covered = {
+        entity: record
+        for entity, record in records.items()
+        if record and record_kind(record) == kind and definition.label in record_labels(record)
+    }
+    prefix = keys.values_prefix(evaluation.group, definition.id, kind)
+    names = indexed_by(definition)
+    contents = all_properties(list(covered.values()), properties_of(definition))
+    entries = sorted(
+        prefix + entry_value(names, properties) + entity
+        for entity, properties in zip(covered, contents, strict=True)
     )
-    key = keys.valued(evaluation.group, definition.id, kind, value, entity)
-    entry = evaluation.newest(key)
-    return key if entry is None or not entry[1] else None
+    live = {key for key, (_, value) in evaluation.newest_each(entries).items() if value}
+    return [key for key in entries if key not in live]

@@ -51,11 +51,11 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["UniqueBackfill"]
 
-BATCH_MAX: Final = 32_768
-"""Vertices whose claims are sent together. They take about 7 MB."""
+BATCH_MAX: Final = 64_000
+"""Vertices whose claims are sent together. They take about 14 MB."""
 
-PAGE_MAX: Final = 256
-"""Vertices read in one turn of the event loop: about 2 ms."""
+PAGE_MAX: Final = 512
+"""Vertices read in one turn of the event loop: about 3 ms."""
 
 TRANSACTIONS_MAX: Final = 256
 """Contested claims that are decided together."""

@@ -46,6 +46,7 @@ __all__ = [
     "keys_of_each",
     "lock_of",
     "partition_of_key",
+    "partitions_of_keys",
     "replacing",
     "unique_indexes",
     "unique_key",
@@ -218,3 +219,7 @@ causes a wait.
 
 def partition_of_key(key: UniqueKey, partitions: Partitions) -> int:
     return partitions.of(key[_INDEX_BYTES:])
+
+
+def partitions_of_keys(keys: Iterable[UniqueKey], partitions: Partitions) -> list[int]:
+    return partitions.of_each(map(lock_of, keys))

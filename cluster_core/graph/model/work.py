@@ -14,13 +14,22 @@ from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES
 from cluster_core.graph.model.values import Value
 
-__all__ = ["BACKFILL_WORK", "SLICE_WORK", "properties_work", "record_slices", "record_work"]
+__all__ = [
+    "BACKFILL_BYTES",
+    "BACKFILL_WORK",
+    "SLICE_WORK",
+    "properties_work",
+    "record_slices",
+    "record_work",
+]
 
 SLICE_WORK: Final = 500
 """The work of one time slice: about 2 ms."""
 BACKFILL_WORK: Final = 16 * SLICE_WORK
 """A step of an index build is longer: it decodes few properties, and may take a log entry."""
 _BYTES_PER_WORK: Final = 256
+BACKFILL_BYTES: Final = BACKFILL_WORK * _BYTES_PER_WORK
+"""Such a step never decodes more than the records that reach this size."""
 _VALUES_PER_WORK: Final = 16
 _TYPED: Final = frozenset((Point, *TEMPORAL_TYPES.values()))
 

@@ -9,16 +9,17 @@ from typing import cast
 
 import pytest
 
-from cluster_core.catalog.schema import unique_backfill
+from cluster_core.catalog.schema import partition_indexes, unique_backfill
 from cluster_core.catalog.schema.key_claims import KeyClaims
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.ports import DATA
 from cluster_core.common.reports.status import IndexStatus
-from cluster_core.errors import InvalidRequest, NotFound, TooLarge
+from cluster_core.errors import InvalidRequest, NotFound, OutcomeUnknown, TooLarge
 from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
+    DeleteNode,
     Operation,
     UpdateNode,
 )
@@ -91,6 +92,30 @@ async def test_writes_continue_during_a_backfill(cluster: KotobaCluster) -> None
     result = await cluster.execute_query(missing)
     assert cast("CountRow", result.rows[0]).count == 599
     assert result.statistics.index == "KNOWS.since"
+
+
+async def test_a_backfill_logs_whole_pages_in_order_and_resumes_after_an_error(
+    cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    propose, pages = partition_indexes.PartitionIndexes._propose, []
+
+    async def failing(self, draft):
+        await propose(self, draft)
+        if draft.versions:
+            pages.append([key for key, _ in draft.versions])
+            if len(pages) % 2:
+                raise OutcomeUnknown("not decided in time")
+
+    people = await execute(cluster, [CreateNode(("Person",), {"age": n % 10}) for n in range(400)])
+    await execute(cluster, [DeleteNode(person) for person in people[:100]])
+    monkeypatch.setattr(partition_indexes, "ENTRIES_MAX", 30)
+    monkeypatch.setattr(partition_indexes.PartitionIndexes, "_propose", failing)
+    await cluster.declare_index("Person", "age")
+    await until_ready(cluster)
+    assert await count(cluster, 3) == (30, "Person.age")
+    assert len(entries(cluster)) == 300
+    assert all(page == sorted(page) for page in pages)
+    assert sum(len(page) < 30 for page in pages) <= 4
 
 
 async def test_a_read_from_before_the_index_was_ready_does_not_use_it(

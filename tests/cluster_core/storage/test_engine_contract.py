@@ -283,3 +283,15 @@ def test_firsts_finds_what_first_finds(engine: Engine, stride: int, has_tombston
     assert expected
     for _ in range(2):
         assert engine.firsts(wanted, b"\1") == expected
+
+
+def test_sweep_finds_the_first_value_of_each_prefix_until_its_size(engine: Engine) -> None:
+    prefixes = [b"abc%08d" % n for n in range(40)]
+    write(engine, *((it + bytes([v]), b"%d" % v) for it in prefixes[::2] for v in (2, 3)))
+    flush_to_files(engine)
+    write(engine, (prefixes[2] + b"\1", b""), (prefixes[4] + b"\1", b"new"))
+    expected = [b"2", b"", b"", b"", b"new", b"", *[b"2", b""] * 17]
+    assert engine.sweep(prefixes, 100) == expected
+    assert engine.sweep(prefixes[::-1], 100) == expected[::-1]
+    assert engine.sweep(prefixes, 5) == expected[:7]
+    assert engine.sweep([], 5) == []
