@@ -67,9 +67,7 @@ PAGE_CHUNKS: Final = 4
 """
 
 PARTITIONS_AT_ONCE: Final = 8
-"""Partitions that delete their share of a page concurrently. Each takes 1 to 2 ms to evaluate, and
-all of them may be led by one server and run in one event-loop turn.
-"""
+"""Partitions that delete their share of a page concurrently."""
 
 LOOK_ENTRIES: Final = 1_000
 """Adjacency entries read between yields, in 1 to 2 ms. Tombstones count too: a vertex may have a
@@ -290,6 +288,7 @@ class EdgeDeletion:
         """
         halves = request.parts
         while halves:
+            await give_way(LOCK_HOLDERS)
             replica, evaluation = self._router.leading(request.group)
             transaction = request.transaction
             if evaluation.intent(transaction) is None and transaction not in evaluation.segments:
