@@ -290,11 +290,11 @@ class LimitConfig:
     default only ``body_bytes_max`` limits them."""
     transaction_bytes_max: int = _setting(8 << 20, Subject.TRANSACTIONS, ge=1 << 20, le=16 << 20)
     """Maximum bytes that a transaction writes in one partition, as one log entry."""
-    statement_changes_max: int = _setting(300_000, Subject.TRANSACTIONS)
+    statement_changes_max: int = _setting(300_000, Subject.TRANSACTIONS, budget_divisor=32_768)
     """Maximum nodes and relationships that a Cypher transaction creates, changes or deletes."""
-    statement_values_max: int = _setting(8 << 20, Subject.TRANSACTIONS)
+    statement_values_max: int = _setting(8 << 20, Subject.TRANSACTIONS, budget_divisor=1_024)
     """Maximum properties and list items that a Cypher transaction writes."""
-    statement_detach_edges_max: int = _setting(300_000, Subject.TRANSACTIONS)
+    statement_detach_edges_max: int = _setting(300_000, Subject.TRANSACTIONS, budget_divisor=32_768)
     """Maximum further relationships that a Cypher transaction removes with DETACH DELETE.
 
     Relationships that are deleted in chunks do not count."""

@@ -160,5 +160,7 @@ def test_default_limits_follow_the_budget(given, statement, algorithm, transacti
     assert pooled.reserve(raised).ceiling == governor.reserve(limits).ceiling
     assert limits.transaction_memory_bytes_max == transactions
     assert limits.detach_edges_max == detached
+    changes = max(300_000, given["memory_bytes_max"] >> 15)
+    assert limits.statement_changes_max == limits.statement_detach_edges_max == changes
     listed = {setting.name: setting.value for setting in listed_settings(settings)}
     assert listed["cypher_memory_bytes_max"] == str(statement)
