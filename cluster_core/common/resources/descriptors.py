@@ -11,8 +11,10 @@ from typing import Final
 
 __all__ = ["for_clients", "for_peers", "for_tables", "raise_limit"]
 
-TABLES_MAX: Final = 512
-"""SST files that stay open; others are opened on demand."""
+TABLES_MIN: Final = 512
+"""SST files that stay open, unless the limit is low; others are opened on demand."""
+TABLES_MAX: Final = 16_384
+"""The same under a high limit: a terabyte in files of 64 MiB."""
 REST_MAX: Final = 256
 """Reserved for the files that the store writes, peer connections and the process itself."""
 ENOUGH: Final = 1 << 20
@@ -33,7 +35,8 @@ def raise_limit() -> None:
 
 
 def for_tables() -> int:
-    return min(TABLES_MAX, _limit() // 4)
+    limit = _limit()
+    return min(max(TABLES_MIN, limit // 32), limit // 4, TABLES_MAX)
 
 
 def for_clients() -> int:
