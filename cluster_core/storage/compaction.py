@@ -5,8 +5,9 @@ write-ahead log of its memtables, and all data under range tombstones. So this m
 memtables to SST files, which releases the log, and compacts the deleted ranges. RocksDB itself
 finds files with many point deletions (``rocks_options.py``).
 
-Two tasks of a restore do not wait for idleness: compacting deleted ranges, which obstruct SST
-ingestion (``sst.py``), and dropping the spent files of the GATHERED family.
+Three tasks of a restore do not wait for idleness: compacting deleted ranges, which obstruct SST
+ingestion (``sst.py``), merging the ingested files (``file_merging.py``), and dropping the spent
+files of the GATHERED family.
 
 Compaction writes new files before it removes old ones, so work that does not fit on the disk is
 postponed. A disk that fills up, even briefly, costs a server its replicas.
@@ -24,11 +25,15 @@ from typing import Any, Final
 from rocksdict import BottommostLevelCompaction, CompactOptions, Rdict, ReadOptions
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT
+from cluster_core.storage.file_merging import MERGED_BYTES_MAX, FileRun, is_due, small_runs
+from cluster_core.storage.keys import GROUP_BYTES
 
 __all__ = ["LOOK_EVERY_S", "IdleCompaction"]
 
 LOOK_EVERY_S: Final = 10.0
 """The interval between checks of the write rate."""
+_MERGE_EVERY_S: Final = 2.0
+"""The interval between searches for files to merge. A load adds to each run more often."""
 _QUIET_BYTES: Final = 1 << 20
 """The server is idle if its write-ahead log grows by less than this between two checks."""
 _LOG_BYTES: Final = 4 << 20
@@ -64,15 +69,26 @@ class IdleCompaction:
         self._took_s = 0.0
         self._log_bytes = 0
         self._began_at = -_PAUSE_S
+        self._loading: set[bytes] = set()
+        """The prefixes of the groups that have keys in GATHERED."""
+        self._runs: set[FileRun] = set()
+        self._searched_at = -_MERGE_EVERY_S
 
     @property
     def is_running(self) -> bool:
         return self._work is not None and not self._work.done()
 
+    def gathered(self, key: bytes) -> None:
+        """Record a write to GATHERED: its group is being loaded, and will ingest SST files."""
+        self.is_ingestion_expected = True
+        self._loading.add(key[:GROUP_BYTES])
+
     def deleted(self, family: int, begin: bytes, end: bytes) -> None:
         """Record a range deletion of ``[begin, end)``."""
         ranges, table = self._deleted[family], begin[:_TABLE]
         ranges[table] = _span((ranges.get(table, (begin, end)), (begin, end)))
+        if family == GATHERED:
+            self._loading.discard(begin[:GROUP_BYTES])
 
     def prepare_ingestion(self, room_bytes: int) -> None:
         """Start compacting the deleted ranges of DATA if SST files are about to be ingested."""
@@ -80,6 +96,24 @@ class IdleCompaction:
             self.is_ingestion_expected = False
             if ranges := self._take(DATA, room_bytes):
                 self._work = self._thread.submit(self._flush_and_compact, {DATA: ranges})
+
+    def is_merge_due(self, now: float) -> bool:
+        is_time = now - self._searched_at >= _MERGE_EVERY_S
+        return bool(self._loading) and is_time and not self.is_running
+
+    def merge_ingested(self, now: float, room_bytes: int) -> None:
+        """Start merging the small files of the groups that are being loaded."""
+        self._searched_at = now
+        if room_bytes >= MERGED_BYTES_MAX:
+            self._work = self._thread.submit(self._merge)
+
+    def _merge(self) -> None:
+        with suppress(Exception):  # the next write reports a broken or full disk
+            data, before = self._families[DATA], self._runs
+            self._runs = set(small_runs(data.live_files(), self._loading))
+            for run in sorted(self._runs):
+                if is_due(run, before) and run.first[:GROUP_BYTES] in self._loading:
+                    data.compact_range(run.first, run.last, _compact_options())
 
     def drop_spent(self) -> None:
         """Start dropping the files of GATHERED if all their keys are deleted. Needs no space."""

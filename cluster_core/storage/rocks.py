@@ -117,8 +117,8 @@ class RocksBatch:
         deque(map(batch.put, keys, values), maxlen=0)  # a quarter faster than a loop
         # A handle keeps the folder locked, and a refused batch may live on in a traceback.
         batch.set_default_column_family(None)
-        if family == GATHERED:
-            self._compaction.is_ingestion_expected = True
+        if family == GATHERED and keys:
+            self._compaction.gathered(keys[0])
 
     def delete(self, family: int, key: bytes) -> None:
         self._delete(key, self._handles[family])
@@ -437,6 +437,8 @@ class RocksEngine:
                 compaction.look(now, _log_bytes(self._path), self._compaction_room())
             if free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
                 compaction.drop_spent()
+        if compaction.is_merge_due(now) and self.state == "ok":
+            compaction.merge_ingested(now, self._compaction_room())
 
     def _miss_s(self) -> float:
         """Return the CPU time that a new cursor takes to miss a prefix below all keys."""

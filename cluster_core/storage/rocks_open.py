@@ -133,14 +133,16 @@ def _open(
     *,
     read_only: bool = False,
 ) -> Rdict:
-    cache, options = Cache(block_cache_bytes), database_options(write_buffer_bytes)
-    options.set_wal_recovery_mode(mode)
+    cache = Cache(block_cache_bytes)
     families = {
         FAMILY_NAMES[family]: options_of(cache, write_buffer_bytes)
         for family, options_of in FAMILY_OPTIONS.items()
     }
     try:
-        for path in Path(folder).iterdir():
+        paths = list(Path(folder).iterdir())
+        options = database_options(write_buffer_bytes, len(paths))
+        options.set_wal_recovery_mode(mode)
+        for path in paths:
             if is_wal(path.name) or path.name.startswith("MANIFEST-"):
                 invalidate_foreign_records(path)
         if not read_only:

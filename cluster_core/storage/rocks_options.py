@@ -43,11 +43,14 @@ _DELETED_SHARE: Final = 0.5
 """An SST file with a larger share of tombstones is compacted even without new writes, so that
 garbage-collected versions leave the disk. Ordinary writes delete a few keys too.
 """
-_MANIFEST_BYTES_MAX: Final = 4 << 20
+_MANIFEST_BYTES_MIN: Final = 4 << 20
 """RocksDB starts a new MANIFEST at this size. It bounds the copy that ``inventory.py`` keeps."""
+_MANIFEST_BYTES_PER_FILE: Final = 1 << 10
+"""Seven times a file's entry. Each edit would rewrite a MANIFEST that began above its limit."""
 
 
-def database_options(write_buffer_bytes: int) -> Options:
+def database_options(write_buffer_bytes: int, files: int = 0) -> Options:
+    """Return the options of a store that has about so many ``files``."""
     options = Options(raw_mode=True)
     options.create_if_missing(True)
     options.create_missing_column_families(True)
@@ -56,7 +59,7 @@ def database_options(write_buffer_bytes: int) -> Options:
     options.set_max_open_files(descriptors.for_tables())
     options.set_max_total_wal_size(4 * write_buffer_bytes)
     options.set_bytes_per_sync(1 << 20)  # no burst of dirty pages in front of our own syncs
-    options.set_max_manifest_file_size(_MANIFEST_BYTES_MAX)
+    options.set_max_manifest_file_size(max(_MANIFEST_BYTES_MIN, files * _MANIFEST_BYTES_PER_FILE))
     options.set_keep_log_file_num(4)
     options.set_max_log_file_size(4 << 20)
     options.set_stats_dump_period_sec(0)
@@ -103,20 +106,26 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
     # Compaction then fills levels from the top and leaves the lowest to ingested SST files.
     # Otherwise a small store would have one bottommost file that spans all partitions.
     options.set_level_compaction_dynamic_level_bytes(False)
+    _use_fast_compression(options)
     return options
 
 
 def table_options() -> Options:
+    """Return the options of an SST file to ingest.
+
+    Without entropy coding, a file takes a quarter less time. Only text is larger, by a quarter,
+    until the file is merged (``file_merging.py``).
+    """
     options = _data_options(Cache(0), WRITE_BUFFER_BYTES_MAX)
-    _use_fast_compression(options)
+    options.set_bottommost_compression_options(-14, -1, 0, 0, True)
     return options
 
 
 def _use_fast_compression(options: Options) -> None:
     """Use zstd level 1.
 
-    Higher levels waste time on digests and on restore entries, which are already compressed. The
-    next lower level makes text a quarter larger.
+    Higher levels waste time on digests and on restore entries, which are already compressed: level
+    3 takes half as long again to merge edges, and saves 0.6 %.
     """
     options.set_bottommost_compression_options(-14, 1, 0, 0, True)
 

@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Engine
 from cluster_core.errors import StorageFailed
-from cluster_core.storage import MemoryEngine, RocksEngine, compaction, keys, mvcc, rocks
+from cluster_core.storage import (
+    MemoryEngine,
+    RocksEngine,
+    compaction,
+    keys,
+    mvcc,
+    rocks,
+    rocks_options,
+)
+from cluster_core.storage.file_merging import small_runs
 
 Pairs = list[tuple[bytes, bytes]]
 
@@ -114,6 +125,71 @@ def test_ssts_are_ingested_at_the_bottom_levels_even_after_an_aborted_load(
         deep = [one for one in store._families[DATA].live_files() if one["level"] > 4]
         assert sum(one["num_entries"] == 50 for one in deep) == 20
         assert not store.has_l0_backlog()
+
+
+def ingest_parts(engine: RocksEngine, pairs: Pairs) -> None:
+    for begin in range(0, len(pairs), 10):
+        ingest(engine, pairs[begin : begin + 10])
+
+
+def files_of(engine: RocksEngine, group: int) -> list[int]:
+    """The number of keys in each file of a group's records."""
+    files = sorted(engine._families[DATA].live_files(), key=lambda one: one["start_key"])
+    prefix = keys.table_prefix(group, keys.ENTITY)
+    return [one["num_entries"] for one in files if one["start_key"].startswith(prefix)]
+
+
+def test_the_files_of_a_partition_are_merged_only_while_it_is_loaded(store: RocksEngine) -> None:
+    batch = store.batch()
+    for group in (1, 2, 3):
+        batch.put(DATA, keys.state(group - 1, b"mode"), b"restoring")
+        batch.put_all(GATHERED, [keys.gathered(group, b"..E", 1, 0)], [b"chunk"])
+    batch.delete_range(GATHERED, keys.group_prefix(2), keys.group_prefix(3))
+    store.write(batch)
+    store._families[DATA].flush()  # one file that spans the groups
+    ingest_parts(store, records(1, 40) + records(2, 40) + records(3, 30))
+    store._compaction.merge_ingested(0, 1 << 30)
+    store._compaction._thread.submit(int).result()
+    ingest_parts(store, records(1, 50)[40:])
+    before, counts = all_of(store), []
+    for room_bytes in (1 << 30, 1 << 20, 1 << 30):
+        store._compaction.merge_ingested(0, room_bytes)
+        store._compaction._thread.submit(int).result()
+        counts.append(files_of(store, 1))
+    assert counts == [[10] * 5, [10] * 5, [50]]  # still growing; no room; merged
+    assert (files_of(store, 2), files_of(store, 3)) == ([10] * 4, [10] * 3)
+    assert all_of(store) == before
+
+
+def test_an_engine_merges_ingested_files_by_itself(store: RocksEngine) -> None:
+    gather(store)
+    ingest_parts(store, records(1))
+    for _ in range(2):
+        tidy(store)
+    assert files_of(store, 1) == [50]
+
+
+def test_a_merged_file_is_bounded_and_not_merged_again() -> None:
+    sizes = [*[10] * 8, 60, 2, 2]
+    files = [
+        {"level": 6, "start_key": key, "end_key": key, "size": size << 20}
+        for (key, _), size in zip(records(1), sizes, strict=False)
+    ]
+    log = keys.log_entry(1, 1)
+    files.append({"level": 6, "start_key": log, "end_key": log, "size": 1})
+    runs = small_runs(reversed(files), {keys.group_prefix(1)})
+    assert [(run.files, run.size >> 20) for run in runs] == [(6, 60), (2, 20), (2, 4)]
+
+
+def test_the_limit_of_the_manifest_grows_with_the_files_of_the_store(tmp_path: Path) -> None:
+    limits = []
+    for files in (0, 2):
+        RocksEngine(tmp_path).close()
+        with patch.object(rocks_options, "_MANIFEST_BYTES_PER_FILE", files << 20):
+            RocksEngine(tmp_path).close()
+        options = max(tmp_path.glob("OPTIONS-*")).read_text()
+        limits += map(int, re.findall(r"max_manifest_file_size=(\d+)", options))
+    assert limits[0] == 4 << 20 < 10 << 20 < limits[1]
 
 
 def test_overlapping_ssts_cause_an_l0_backlog(store: RocksEngine) -> None:
