@@ -217,14 +217,14 @@ class ImportOptions:
             "--chunk",
             min=1,
             max=10_000,
-            help="Maximum rows per request.  [2000; 5000 with --bulk, and for new edges if the "
-            "server's limits allow]",
+            help="Maximum rows per request.  [2000; if the server allows, 5000 for new edges and "
+            "20000 with --bulk]",
             metavar="N",
         ),
     ] = None
     connections: Annotated[
         int | None,
-        Option(min=1, max=64, help="Concurrent requests.  [4, with --bulk 64]", metavar="N"),
+        Option(min=1, max=64, help="Concurrent requests.  [4; with --bulk 16 to 64]", metavar="N"),
     ] = None
     errors_max: Annotated[
         int | None,

@@ -22,6 +22,9 @@ USER_UIDS: Final = 11
 TEXT_ANALYSIS: Final = 11
 """The full-text analyzers that 0.5.0 does not know."""
 
+COLUMN_PAGES: Final = 11
+"""Every server accepts the column pages of a bulk load (``jobs/archive/column_pages.py``)."""
+
 COMPATIBILITY_LEVELS: Final = 10
 """The member list records a compatibility level, which an older leader would drop."""
 

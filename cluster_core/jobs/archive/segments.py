@@ -46,6 +46,7 @@ __all__ = [
     "SegmentBuilder",
     "decode_firsts",
     "decode_page",
+    "decompressed",
     "encode_page",
     "pages_of_firsts",
 ]
@@ -287,7 +288,7 @@ def decode_page(packed: bytes, name: Digest | None = None) -> Segment:
     Block contents are validated by :func:`~cluster_core.jobs.archive.rows.content_of`.
     """
     try:
-        return _decoded(_unpacked(packed), name)
+        return _decoded(decompressed(packed), name)
     except _UNREADABLE as error:
         which = "a page" if name is None else f"page {cid_text(name)}"
         raise BackupDamaged(f"{which} is damaged: {str(error)[:200]}") from None
@@ -299,7 +300,7 @@ def decode_firsts(packed: bytes, at: Timestamp) -> FirstVersionBatch:
     Takes half the time of :func:`decode_page`.
     """
     with suppress(*_UNREADABLE):
-        unpacked = _unpacked(packed)
+        unpacked = decompressed(packed)
         sections = list(islice(archived_blocks(unpacked), 1 + PAGE_ROWS_MAX + 1))
         names = [name for name, block in sections if sha256(block).digest() == name]
         blocks = [block for _, block in sections]
@@ -315,7 +316,8 @@ def decode_firsts(packed: bytes, at: Timestamp) -> FirstVersionBatch:
     )
 
 
-def _unpacked(packed: bytes) -> bytes:
+def decompressed(packed: bytes) -> bytes:
+    """Decompress one frame of at most ``PAGE_BYTES_MAX``. Raises ValueError or ZstdError."""
     unpacker = zstd.ZstdDecompressor(options={zstd.DecompressionParameter.window_log_max: 24})
     unpacked = unpacker.decompress(packed, PAGE_BYTES_MAX + 1)
     if len(unpacked) > PAGE_BYTES_MAX:

@@ -13,6 +13,7 @@ bytes.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import lru_cache
 from itertools import chain
 from operator import add
@@ -23,7 +24,6 @@ from libipld import decode_dag_cbor, encode_dag_cbor
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import ID_BYTES
-from cluster_core.graph.indexes.definitions import PRESENT
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.graph.model.records import (
     DIGEST_BYTES,
@@ -33,7 +33,8 @@ from cluster_core.graph.model.records import (
     VERTEX,
     VERTEX_BLOCK,
 )
-from cluster_core.graph.model.values import are_simple
+from cluster_core.graph.model.values import are_all_scalar, are_simple
+from cluster_core.jobs.archive.column_pages import ColumnPage
 from cluster_core.jobs.archive.rows import are_properties, is_label
 from cluster_core.jobs.archive.segments import FirstVersionBatch
 from cluster_core.jobs.ingest.byte_matrix import (
@@ -46,6 +47,7 @@ from cluster_core.jobs.ingest.byte_matrix import (
     numbers_in,
     passing,
     places_by,
+    rows_in,
     rows_passing,
     side_by_side,
     sizes_of,
@@ -64,6 +66,8 @@ _ENCODED_BYTES_MAX: Final = 1 << 10
 _EMPTY_TEXT: Final = 0x60
 _SHORT_TEXT_MAX: Final = 23
 """CBOR stores a length up to this in a string's first byte, and a longer one in the second."""
+_EDGE_BYTES: Final = sum(map(len, EDGE_FIXED)) + NONCE_BYTES + 2 * DIGEST_BYTES
+"""The size of an edge's block without its label and properties."""
 _NO_VERTEX: Final = (b"", b"", b"")
 
 _T = TypeVar("_T")
@@ -86,10 +90,9 @@ class Edges(NamedTuple):
     def only(self, which: Column) -> Edges:
         return self if which.all() else Edges(*(field[which] for field in self))
 
-    def block_heads(self) -> Matrix:
-        """Return the blocks up to the properties."""
-        fields: list[Matrix | bytes] = _among_fixed(EDGE_FIXED, self)
-        return side_by_side(*fields)
+    def block_fields(self) -> list[Matrix | bytes]:
+        """Return the fields of the blocks up to the properties."""
+        return _among_fixed(EDGE_FIXED, self)
 
     def record_heads(self) -> Matrix:
         """Return the records up to the properties (mirrors ``records.first_record``)."""
@@ -154,33 +157,51 @@ class BatchEncoder:
         others: list[int] = np.flatnonzero(~are_added).tolist()
         return others
 
+    def add_columns(self, page: ColumnPage, some: slice) -> list[int]:
+        """Encode the usual ones of ``some`` edges of a page. Returns the others' positions."""
+        labels, properties = page.labels[some], page.properties[some]
+        ids, *fields = (rows_in(column, size)[some] for column, size in page.fixed_columns)
+        times = written(~np.full(len(labels), page.written, np.uint64), TIMESTAMP_BYTES)
+        sizes, are_added = sizes_of(labels), np.zeros(len(labels), bool)
+        are_small = sizes + sizes_of(properties) + _EDGE_BYTES <= self._limits.entity_bytes_max
+        for size, at in places_by(sizes * (sizes <= LABEL_BYTES_MAX)):
+            edges = Edges(matrix_of(chosen(labels, at), size), *(it.take(at, 0) for it in fields))
+            are_added[at] = self._add_fields(
+                edges, chosen(properties, at), ids.take(at, 0), times[: len(at)], are_small[at]
+            )
+        others: list[int] = (some.start + np.flatnonzero(~are_added)).tolist()
+        return others
+
     def _add_edges(self, blocks: list[bytes], size: int, names: Matrix, times: Matrix) -> Column:
         """Encode edges with encoded labels of ``size`` bytes. Returns a mask of the usual ones."""
         sizes = _among_fixed(map(len, EDGE_FIXED), (size, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES))
         heads = matrix_of(blocks, width := sum(sizes))
         edges = Edges(*cut(heads, *sizes)[1::2])
         properties = [block[width:] for block in blocks]
-        are_usual: Column = (
-            (edges.block_heads() == heads).all(axis=1)
-            & rows_passing(edges.label, self._is_label)
-            & passing(properties, self._are_properties)
-        )
+        are_whole = (side_by_side(*edges.block_fields()) == heads).all(axis=1)
+        return self._add_fields(edges, properties, names, times, are_whole)
+
+    def _add_fields(
+        self, edges: Edges, properties: list[bytes], names: Matrix, times: Matrix, among: Column
+    ) -> Column:
+        """Encode the usual edges of the mask ``among``, and return their mask."""
+        are_usual: Column = among & rows_passing(edges.label, self._is_label)
+        are_usual &= self._valid(properties)
         at = np.flatnonzero(are_usual)
-        edges, names, times = edges.only(are_usual), names[at], times[at]
+        edges, names, times = edges.only(are_usual), names.take(at, 0), times.take(at, 0)
         records = list(map(add, strings_in(edges.record_heads()), chosen(properties, at)))
         near, far = self._homes(edges.source), self._homes(edges.target)
-        present = [PRESENT] * len(at)
         self.pairs += (
             PairBatch.of_fields(near, ENTITY, names[:, :ID_BYTES], times, values=records),
-            PairBatch.of_fields(near, *edges.entries(OUT, names), times, values=present),
-            PairBatch.of_fields(far, *edges.entries(IN, names), times, values=present),
+            PairBatch.of_fields(near, *edges.entries(OUT, names), times),
+            PairBatch.of_fields(far, *edges.entries(IN, names), times),
         )
         return are_usual
 
     def _add_vertices(self, blocks: list[bytes], names: Matrix, times: Matrix) -> Column:
         parts = [found.groups() if found else _NO_VERTEX for found in map(VERTEX_BLOCK, blocks)]
         are_usual: Column = passing([part[1] for part in parts], self._are_labels)
-        are_usual &= passing([part[2] for part in parts], self._are_properties)
+        are_usual &= self._valid([part[2] for part in parts])
         at = np.flatnonzero(are_usual)
         names, times = names[at], times[at]
         heads = strings_in(side_by_side(bytes((VERTEX,)), names[:, ID_BYTES:]))
@@ -205,6 +226,21 @@ class BatchEncoder:
     def _are_labels(self, encoded: bytes) -> bool:
         labels = labels_in(encoded) if len(encoded) <= self._limits.label_bytes_max else None
         return labels is not None and len(labels) <= self._limits.label_count_max
+
+    def _valid(self, properties: list[bytes]) -> Column:
+        """Return the mask of :meth:`_are_properties`, in half the time if all are simple."""
+        distinct = list(set(properties))
+        with suppress(Exception):  # as in _decoded
+            if max(map(len, distinct)) <= _ENCODED_BYTES_MAX:
+                maps: list[Any] = list(map(decode_dag_cbor, distinct))
+                if (
+                    are_all_scalar(list(chain.from_iterable(map(dict.values, maps))))
+                    and list(map(encode_dag_cbor, maps)) == distinct
+                    and max(map(len, maps)) <= self._limits.property_count_max
+                    and all(map(self._is_name, set().union(*maps)))
+                ):
+                    return np.ones(len(properties), bool)
+        return passing(properties, self._are_properties)
 
     def _are_properties(self, encoded: bytes) -> bool:
         properties = _decoded(encoded)

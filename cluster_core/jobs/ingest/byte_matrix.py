@@ -20,8 +20,11 @@ __all__ = [
     "matrix_of",
     "np",
     "numbers_in",
+    "padded_strings_in",
     "passing",
     "places_by",
+    "rows_at",
+    "rows_in",
     "rows_passing",
     "side_by_side",
     "sizes_of",
@@ -56,8 +59,33 @@ def matrix_of(strings: Sequence[bytes], width: int) -> Matrix:
     return np.array(strings, f"S{width}").view(np.uint8).reshape(-1, width)
 
 
+def rows_in(joined: bytes | bytearray, width: int) -> Matrix:
+    """View concatenated strings of ``width`` bytes as a matrix."""
+    return np.frombuffer(joined, np.uint8).reshape(-1, width)
+
+
+def rows_at(joined: bytes, begins: Column, width: int) -> Matrix:
+    """Build a matrix of the ``width`` bytes at each of the offsets ``begins``."""
+    windows: Column = np.ndarray(len(joined) - width + 1, f"V{width}", joined, strides=(1,))
+    return windows[begins].view(np.uint8).reshape(-1, width)
+
+
+def _whole(matrix: Matrix) -> Column:
+    """View each row as one item, which numpy copies at once rather than byte by byte."""
+    return matrix.view(f"V{matrix.shape[1]}")[:, 0]
+
+
 def strings_in(matrix: Matrix) -> list[bytes]:
-    strings: list[bytes] = matrix.view(f"V{matrix.shape[1]}")[:, 0].tolist()
+    strings: list[bytes] = _whole(matrix).tolist()
+    return strings
+
+
+def padded_strings_in(matrix: Matrix, sizes: Column) -> list[bytes]:
+    """Return the first ``sizes`` bytes, at least one, of each row. Only zeros may follow them."""
+    strings: list[bytes] = matrix.view(f"S{matrix.shape[1]}")[:, 0].tolist()
+    ends_in_zero = np.flatnonzero(matrix[np.arange(len(matrix)), sizes - 1] == 0)
+    for at, size in zip(ends_in_zero.tolist(), sizes[ends_in_zero].tolist(), strict=True):
+        strings[at] = strings[at].ljust(size, b"\0")  # numpy took those zeros for padding
     return strings
 
 
@@ -80,11 +108,12 @@ def cut(matrix: Matrix, *sizes: int) -> list[Matrix]:
 def side_by_side(*fields: Matrix | bytes) -> Matrix:
     """Concatenate fields. A ``bytes`` field is repeated in every row."""
     count = next(len(field) for field in fields if not isinstance(field, bytes))
-    parts = [np.frombuffer(one, np.uint8) if isinstance(one, bytes) else one for one in fields]
-    sizes = [part.shape[-1] for part in parts]
-    matrix = np.empty((count, sum(sizes)), np.uint8)
-    for field, part in zip(cut(matrix, *sizes), parts, strict=True):
-        field[:] = part
+    parts = [field if isinstance(field, bytes) else bytes(field.shape[1]) for field in fields]
+    constants = bytearray().join(parts)
+    matrix = rows_in(constants * count, len(constants))
+    for place, field in zip(cut(matrix, *map(len, parts)), fields, strict=True):
+        if not isinstance(field, bytes) and field.size:
+            _whole(place)[:] = _whole(field)
     return matrix
 
 
@@ -94,7 +123,7 @@ def sizes_of(strings: Sequence[bytes]) -> Column:
 
 def passing(strings: list[bytes], passes: Callable[[bytes], bool]) -> Column:
     """Return a mask of the strings that pass, testing each distinct string once."""
-    failing = {string for string in dict.fromkeys(strings) if not passes(string)}
+    failing = {string for string in set(strings) if not passes(string)}
     if not failing:
         return np.ones(len(strings), bool)
     return np.array([string not in failing for string in strings])
@@ -102,8 +131,8 @@ def passing(strings: list[bytes], passes: Callable[[bytes], bool]) -> Column:
 
 def rows_passing(matrix: Matrix, passes: Callable[[bytes], bool]) -> Column:
     """Like :func:`passing`, with a shortcut for when all rows are equal."""
-    if (matrix == matrix[0]).all():
-        return np.full(len(matrix), passes(matrix[0].tobytes()))
+    if _whole(matrix).tobytes() == (first := matrix[0].tobytes()) * len(matrix):
+        return np.full(len(matrix), passes(first))
     return passing(strings_in(matrix), passes)
 
 

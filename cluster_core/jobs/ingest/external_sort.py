@@ -25,13 +25,13 @@ __all__ = ["STRETCHES", "Merge", "Stretch", "by_table", "chunks_of", "encoded_pa
 
 CHUNKS_MIN: Final = 8
 """Chunks per table of a run, so that a merge holds only this fraction of the run."""
-CHUNK_PAIRS_MIN: Final = 64
-"""The overhead of a chunk equals the cost of this many pairs."""
+CHUNK_PAIRS_MIN: Final = 768
+"""The overhead of a chunk is a quarter of the cost of this many pairs."""
 CHUNK_BYTES_MAX: Final = 32 << 10
 """A single pair may exceed this."""
-LIST_PAIRS: Final = 16_000
-TURN_BYTES: Final = 256 << 10
-"""Bytes merged and written per time slice: 2,000 usual records, or 3 ms."""
+LIST_PAIRS: Final = 32_000
+TURN_BYTES: Final = 512 << 10
+"""Bytes merged and written per time slice: 4,000 usual records, or 5 ms."""
 
 Stretch = tuple[bytes, bytes]
 """A half-open range of tables that contains no table which ingest writes key by key."""
@@ -45,7 +45,7 @@ STRETCHES: Final[tuple[Stretch, ...]] = (
 
 _ABOVE_ALL: Final = b"\xff" * 3
 
-_LEVEL: Final = -1
+_LEVEL: Final = -3
 """The zstd level. It halves the data, which each replica writes twice."""
 
 
@@ -65,21 +65,25 @@ def _parts(pairs: PairBatch, bytes_max: int) -> list[PairBatch]:
 def encoded_parts(pairs: PairBatch, bytes_max: int) -> list[tuple[bytes, bytes]]:
     """Return (first key, encoded part) for parts of at most ``bytes_max``, or of a single pair.
 
-    Encoding the pairs is no slower than adding up their lengths.
+    The first cut follows an estimate, so that most pairs are encoded once.
     """
-    encoded = pairs.encode()
-    if len(encoded) <= bytes_max or len(pairs) == 1:
-        return [(pairs.key(0), encoded)]
-    parts = pairs.cut(-(-len(encoded) // bytes_max))
+    size = pairs.estimated_size
+    if size <= bytes_max or len(pairs) == 1:
+        size = len(encoded := pairs.encode())
+        if size <= bytes_max or len(pairs) == 1:
+            return [(pairs.key(0), encoded)]
+    parts = pairs.cut(-(-size * 17 // 16 // bytes_max))
     return [one for part in parts for one in encoded_parts(part.narrowed(), bytes_max)]
 
 
-def chunks_of(group: GroupId, run: PairBatch, index: int) -> list[bytes]:
+def chunks_of(group: GroupId, runs: Iterable[PairBatch], index: int) -> list[bytes]:
     """Return alternating GATHERED keys and values for the log entry at ``index``."""
     packer = zstd.ZstdCompressor(_LEVEL)
     chunks: list[bytes] = []
-    for _, pairs in by_table(run):
-        for share in pairs.narrowed().cut(min(CHUNKS_MIN, -(-len(pairs) // CHUNK_PAIRS_MIN))):
+    for pairs in (own.narrowed() for run in runs for _, own in by_table(run)):
+        count = min(CHUNKS_MIN, -(-len(pairs) // CHUNK_PAIRS_MIN))
+        is_large = pairs.estimated_size >= count * CHUNK_BYTES_MAX
+        for share in [pairs] if is_large else pairs.cut(count):
             for first, part in encoded_parts(share, CHUNK_BYTES_MAX):
                 name = keys.gathered(group, first, index, len(chunks))
                 chunks += (name, packer.compress(part, packer.FLUSH_FRAME))

@@ -37,6 +37,7 @@ class _Entry:
     applied: asyncio.Task[None] = field(init=False)
     runs: list[bytes] = field(default_factory=list)
     size: int = 0
+    pages: int = 0
     added_at: float = 0.0
     due: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -54,8 +55,13 @@ class KeyBuffer:
         """Entries that still accept runs. None of them has been proposed."""
         self._under_way = asyncio.Semaphore(ENTRIES_MAX)
 
-    def add(self, group: GroupId, turn: int, run: bytes, *, lingers: bool) -> Awaitable[None]:
-        """Buffer one run; the result completes when it is applied. ``lingers``: wait for more."""
+    def add(
+        self, group: GroupId, turn: int, run: bytes, *, lingers: bool, pages: int = 1
+    ) -> Awaitable[None]:
+        """Buffer a run that counts as ``pages`` segments. The result completes when it is applied.
+
+        ``lingers``: wait for more.
+        """
         entry = self._open.get((group, turn))
         if entry is None or entry.size >= ENTRY_BYTES:
             entry = self._open[group, turn] = _Entry()
@@ -63,8 +69,9 @@ class KeyBuffer:
             ignore_outcome(entry.applied)  # every waiter may give up
         entry.runs.append(run)
         entry.size += len(run)
+        entry.pages += pages
         entry.added_at = asyncio.get_running_loop().time()
-        if not lingers or len(entry.runs) >= PAGES_GATHERED or entry.size >= ENTRY_BYTES:
+        if not lingers or entry.pages >= PAGES_GATHERED or entry.size >= ENTRY_BYTES:
             entry.due.set()
         return asyncio.shield(entry.applied)
 

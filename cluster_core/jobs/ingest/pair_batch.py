@@ -2,19 +2,31 @@
 
 The keys form one array of fixed-width strings, each followed by a marker and zero padding. No key
 is a prefix of another (``storage/mvcc.py``), so padding does not change their order.
+
+Three quarters of all pairs are adjacency and label entries, whose value is ``PRESENT``. A batch of
+only those has no object per value either.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta
 
+from cluster_core.graph.indexes.definitions import PRESENT
 from cluster_core.graph.indexes.derived import Pair
-from cluster_core.jobs.ingest.byte_matrix import Column, Matrix, np, side_by_side, strings_in
+from cluster_core.jobs.ingest.byte_matrix import (
+    Column,
+    Matrix,
+    np,
+    numbers_in,
+    padded_strings_in,
+    side_by_side,
+    strings_in,
+)
 
 __all__ = ["PairBatch"]
 
@@ -40,21 +52,34 @@ class PairBatch:
     @classmethod
     def of(cls, pairs: Sequence[Pair]) -> PairBatch:
         keys = np.array([key + _MARK for key, _ in pairs], bytes)
-        return cls(keys, _objects([value for _, value in pairs]))
+        return cls(keys, _column_of([value for _, value in pairs]))
 
     @classmethod
-    def of_fields(cls, *fields: Matrix | bytes, values: list[bytes]) -> PairBatch:
-        """Build a batch whose keys are the concatenated ``fields``."""
+    def of_fields(cls, *fields: Matrix | bytes, values: list[bytes] | None = None) -> PairBatch:
+        """Build a batch whose keys are the concatenated ``fields``; by default, of entries."""
         keys = side_by_side(*fields, _MARK)
-        assert len(keys) == len(values)
-        return cls(keys.view(f"S{keys.shape[1]}")[:, 0], _objects(values))
+        column = np.full(len(keys), PRESENT) if values is None else _column_of(values)
+        assert len(keys) == len(column)
+        return cls(keys.view(f"S{keys.shape[1]}")[:, 0], column)
+
+    @classmethod
+    def joined(cls, some: Sequence[PairBatch]) -> PairBatch:
+        keys = np.concatenate([one._keys for one in some])
+        return cls(keys, np.concatenate([one._values for one in some]))
+
+    @classmethod
+    def joined_by_kind(cls, some: Iterable[PairBatch]) -> list[PairBatch]:
+        """Join the batches that have only entries, and separately all others."""
+        kinds: dict[bool, list[PairBatch]] = {}
+        for one in filter(None, some):
+            kinds.setdefault(one._are_entries, []).append(one)
+        return list(map(cls.joined, kinds.values()))
 
     @classmethod
     def merged(cls, some: Sequence[PairBatch]) -> PairBatch:
         """Merge into one sorted batch, keeping duplicates. Fastest if each input is sorted."""
-        keys = np.concatenate([one._keys for one in some])
-        values = np.concatenate([one._values for one in some])
-        return cls(keys, values)[keys.argsort(kind="stable")]
+        joined = cls.joined(some)
+        return joined._in_order(joined._keys.argsort(kind="stable"))
 
     @classmethod
     def decode(cls, encoded: bytes) -> PairBatch:
@@ -62,10 +87,10 @@ class PairBatch:
         width, keys, values = _decode(encoded)
         if not values or len(keys) != width * len(values):
             raise ValueError("malformed key-value batch")
-        return cls(np.frombuffer(keys, f"S{width}"), _objects(values))
+        return cls(np.frombuffer(keys, f"S{width}"), _column_of(values))
 
     def encode(self) -> bytes:
-        return _encode((self._keys.itemsize, self._keys.tobytes(), self._values.tolist()))
+        return _encode((self._keys.itemsize, self._keys.tobytes(), self._value_list()))
 
     def __len__(self) -> int:
         return len(self._keys)
@@ -74,12 +99,24 @@ class PairBatch:
         return PairBatch(self._keys[which], self._values[which])
 
     def __iter__(self) -> Iterator[Pair]:
-        rows = self.narrowed()._matrix
-        if rows[:, -1].all():  # all keys have one length, as is usual
+        rows = self._matrix
+        if self and rows[:, -1].all():  # all keys have one length
             keys = strings_in(rows[:, :-1])
         else:
-            keys = [key[:-1] for key in self._keys.tolist()]
-        return zip(keys, self._values.tolist(), strict=True)
+            rows, sizes = rows.copy(), np.strings.str_len(self._keys) - len(_MARK)
+            rows[np.arange(len(rows)), sizes] = 0
+            keys = padded_strings_in(rows, sizes)
+        return zip(keys, self._value_list(), strict=True)
+
+    def _in_order(self, order: Column) -> PairBatch:
+        return PairBatch(self._keys.take(order), self._values.take(order))
+
+    @property
+    def _are_entries(self) -> bool:
+        return not self._values.dtype.hasobject
+
+    def _value_list(self) -> list[bytes]:
+        return [PRESENT] * len(self) if self._are_entries else self._values.tolist()
 
     @property
     def _matrix(self) -> Matrix:
@@ -89,7 +126,12 @@ class PairBatch:
     def size(self) -> int:
         """The size of keys and values in bytes."""
         keys = int(np.strings.str_len(self._keys).sum()) - len(self) * len(_MARK)
-        return keys + sum(map(len, self._values.tolist()))
+        return keys + (self._values.nbytes if self._are_entries else sum(map(len, self._values)))
+
+    @property
+    def estimated_size(self) -> int:
+        """The encoded size, if all values are like the shorter of the first and the last."""
+        return len(self) * (self.width + 2 + min(len(self._values[0]), len(self._values[-1])))
 
     @property
     def width(self) -> int:
@@ -106,8 +148,21 @@ class PairBatch:
 
     def parted_by(self, tables: bytes) -> tuple[PairBatch, PairBatch]:
         """Split into the pairs of ``tables`` and the rest."""
-        are_of = np.isin(self._matrix[:, 2:3].ravel(), list(tables))
+        is_listed = np.zeros(256, bool)
+        is_listed[list(tables)] = True
+        are_of = is_listed.take(self._matrix[:, 2:3].ravel())
         return (self[are_of], self[~are_of]) if are_of.any() else (self[:0], self)
+
+    def presorted(self) -> PairBatch:
+        """Sort stably by at least the first four bytes, which include the group and table.
+
+        That is a sort of integers: ten times as fast as one of keys, which it leaves half the work.
+        """
+        places = np.arange(len(self), dtype=np.uint64)
+        heads = numbers_in(self._keys.astype("S8").view(np.uint8).reshape(-1, 8))
+        bits = len(self).bit_length()
+        order = np.sort(heads >> bits << bits | places) & (1 << bits) - 1
+        return self._in_order(order.astype(np.intp))
 
     def cut(self, count: int) -> list[PairBatch]:
         """Split into at most ``count`` non-empty parts."""
@@ -136,11 +191,15 @@ class PairBatch:
         """Group by the first ``size`` bytes of the key."""
         if not self:
             return
-        prefixes = self._keys.astype(f"S{size}")
-        changes = np.flatnonzero(prefixes[1:] != prefixes[:-1]) + 1
+        differs = np.zeros(len(self) - 1, bool)
+        for byte in self._matrix[:, :size].T:
+            differs |= byte[1:] != byte[:-1]
+        changes = np.flatnonzero(differs) + 1
         for begin, end in pairwise((0, *changes.tolist(), len(self))):
             yield self.key(begin)[:size], self[begin:end]
 
 
-def _objects(values: list[bytes]) -> Column:
+def _column_of(values: list[bytes]) -> Column:
+    if values[:1] == [PRESENT] and values.count(PRESENT) == len(values):
+        return np.full(len(values), PRESENT)
     return np.fromiter(values, object, len(values))

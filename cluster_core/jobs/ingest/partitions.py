@@ -81,13 +81,15 @@ class _Enter(msgspec.Struct, array_like=True, frozen=True):
 
 
 class KeyRun(msgspec.Struct, array_like=True, frozen=True):
-    """Sorted pairs for one group. ``run`` stays encoded, as many live objects slow the process."""
+    """Pairs for one group. ``run`` stays encoded, as many live objects slow the process."""
 
     group: DataGroup
     turn: int
     run: bytes
     is_contested: bool
     lingers: bool
+    pages: int = 1
+    """Both as in ``key_buffer.py``."""
 
 
 _REQUIRE_EMPTY: Final[Method[GroupId, None]] = Method(
@@ -254,13 +256,16 @@ class IngestPartitions:
     def _take(self, piece: KeyRun) -> Awaitable[list[int] | None]:
         if piece.is_contested:
             return self._contest(piece)
-        return self._gathering.add(piece.group, piece.turn, piece.run, lingers=piece.lingers)
+        return self._gathering.add(
+            piece.group, piece.turn, piece.run, lingers=piece.lingers, pages=piece.pages
+        )
 
     async def _load(self, group: GroupId, turn: int, runs: list[bytes]) -> None:
         def gather(draft: Draft) -> None:
-            run = PairBatch.merged(list(map(PairBatch.decode, runs)))
-            _require_own(group, {table for table, _ in by_table(run)}, _SORTED)
-            draft.gather(chunks_of(group, run, draft.index))
+            kinds = PairBatch.joined_by_kind(map(PairBatch.decode, runs))
+            merged = [PairBatch.merged([pairs.presorted()]) for pairs in kinds]
+            _require_own(group, {table for run in merged for table, _ in by_table(run)}, _SORTED)
+            draft.gather(chunks_of(group, merged, draft.index))
 
         await self.propose(group, turn, gather)
 
@@ -290,17 +295,22 @@ def _require_empty(replica: Replica, evaluation: Evaluation, noun: str) -> None:
         )
 
 
-def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool) -> list[KeyRun]:
-    """Sort pairs and split them into runs by group. For ``lingers``, see ``key_buffer.py``."""
-    if not (some := list(filter(None, pairs))):
-        return []
-    contested, others = PairBatch.merged(some).parted_by(_CONTESTED)
-    return [
-        KeyRun(int.from_bytes(group), turn, run, part is contested, lingers)
-        for part in (contested, others)
-        for group, own in part.by_prefix(2)
-        for _, run in encoded_parts(own, PIECE_BYTES)
-    ]
+def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool, pages: int = 1) -> list[KeyRun]:
+    """Split pairs into runs by group. For ``lingers`` and ``pages``, see ``key_buffer.py``."""
+    pieces: list[KeyRun] = []
+    for kind in PairBatch.joined_by_kind(pairs):
+        contested, others = kind.presorted().parted_by(_CONTESTED)
+        pieces += (
+            KeyRun(int.from_bytes(group), turn, run, part is contested, lingers, 0)
+            for part in (contested, others)
+            for group, own in part.by_prefix(2)
+            for _, run in encoded_parts(own, PIECE_BYTES)
+        )
+    pieces.sort(key=lambda piece: piece.group)  # so that a group's runs travel together
+    lasts = {piece.group: at for at, piece in enumerate(pieces) if not piece.is_contested}
+    for at in lasts.values():
+        pieces[at] = msgspec.structs.replace(pieces[at], pages=pages)
+    return pieces
 
 
 def _require_own(group: GroupId, found: set[bytes], tables: bytes) -> None:

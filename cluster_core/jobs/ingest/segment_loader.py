@@ -8,6 +8,7 @@ unique keys) are built after all segments have arrived (``verifier.py``).
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from hashlib import sha256
 from itertools import chain
 from typing import Final
 
@@ -20,11 +21,13 @@ from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
-from cluster_core.errors import BackupDamaged, KotobaError
+from cluster_core.common.versioning.versions import COLUMN_PAGES
+from cluster_core.errors import BackupDamaged, KotobaError, Unavailable
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs
 from cluster_core.graph.model.blocks import NONCE_BYTES
 from cluster_core.graph.model.value_gates import check_storable_blocks
 from cluster_core.graph.requests.validation import check_size
+from cluster_core.jobs.archive.column_pages import ColumnPage, decode_columns, is_column_page
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import (
@@ -35,7 +38,13 @@ from cluster_core.jobs.archive.rows import (
     require_dag_cbor,
     sum_of,
 )
-from cluster_core.jobs.archive.segments import FirstVersionBatch, RequestKey, Segment, decode_firsts
+from cluster_core.jobs.archive.segments import (
+    PAGE_ROWS_MAX,
+    FirstVersionBatch,
+    RequestKey,
+    Segment,
+    decode_firsts,
+)
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.backpressure import ByteBudget
 from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
@@ -179,10 +188,11 @@ class SegmentLoader:
         return tally
 
     async def load_firsts(self, packed: bytes, turn: int, as_of: Timestamp) -> int:
-        """Like :meth:`load` for a segment built by a client. Returns its row count."""
+        """Like :meth:`load` for a segment or column page of a client. Returns its row count."""
         await self._unpacked.room()
+        if is_column_page(packed):
+            return await self._load_columns(decode_columns(packed, as_of), turn)
         firsts = decode_firsts(packed, as_of)
-        check_size(max(firsts.blocks, key=len, default=b""), self._limits)
         rows = len(firsts.names)
         with self._unpacked.taken(sum(map(len, firsts.blocks))):
             pairs = await self._pairs_of(firsts, [], are_ours=False)
@@ -191,10 +201,33 @@ class SegmentLoader:
             await self._ingest.put(pieces)
         return rows
 
+    async def _load_columns(self, page: ColumnPage, turn: int) -> int:
+        if self._ingest.cluster_version() < COLUMN_PAGES:  # another server may know it earlier
+            raise Unavailable(f"column pages need cluster version {COLUMN_PAGES}")
+        rows, size = len(page), page.size
+        with self._unpacked.taken(size):
+            pairs = await self._pairs_of_columns(page, size // USUAL_BYTES_PER_TURN + 1)
+            pieces = pieces_of(pairs, turn, lingers=True, pages=-(-rows // PAGE_ROWS_MAX))
+            del page, pairs
+            await self._ingest.put(pieces)
+        return rows
+
+    async def _pairs_of_columns(self, page: ColumnPage, turns: int) -> list[PairBatch]:
+        packing, blocks = BatchEncoder(self._ingest.partitions, self._limits), list(page.blocks)
+        count = len(page) // turns + 1
+        for begin in range(0, len(page.labels), count):
+            await give_way()
+            blocks += map(page.block, packing.add_columns(page, slice(begin, begin + count)))
+        names = [sha256(block).digest() for block in blocks]
+        firsts = FirstVersionBatch(names, blocks, [page.written] * len(blocks))
+        return packing.pairs + await self._pairs_of(firsts, [], are_ours=False)
+
     async def _pairs_of(
         self, firsts: FirstVersionBatch, others: list[Row], *, are_ours: bool
     ) -> list[PairBatch]:
         """Encode rows. ``are_ours`` means that a cluster, of any release, wrote them."""
+        if not are_ours:
+            check_size(max(firsts.blocks, key=len, default=b""), self._limits)
         packing = BatchEncoder(self._ingest.partitions, self._limits)
         for some in firsts.parts(USUAL_BYTES_PER_TURN):
             await give_way()

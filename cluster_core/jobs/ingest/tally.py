@@ -8,8 +8,8 @@ come from the first two. ``test_keys_of_rows.py`` checks that both paths agree.
 
 from __future__ import annotations
 
+from functools import partial
 from hashlib import sha256
-from operator import add
 from typing import Final, NamedTuple
 
 from cluster_core.common.partitions import Partitions
@@ -41,12 +41,14 @@ from cluster_core.jobs.ingest.batch_encoder import (
 from cluster_core.jobs.ingest.byte_matrix import (
     Column,
     Matrix,
-    chosen,
     cut,
     matrix_of,
     np,
     numbers_in,
+    padded_strings_in,
     places_by,
+    rows_at,
+    rows_in,
     rows_passing,
     side_by_side,
     sizes_of,
@@ -59,6 +61,7 @@ from cluster_core.storage import keys
 __all__ = ["CountContext", "Counted", "RecordCounter", "count_entries"]
 
 _RECORD_KEY: Final = (keys.TABLE_PREFIX_BYTES, ID_BYTES, keys.TIMESTAMP_BYTES)
+_HEAD_BYTES_MAX: Final = sum(EDGE_RECORD_HEAD) + LABEL_BYTES_MAX
 _ODD: Final = 0x9E3779B97F4A7C15
 """2^64 divided by the golden ratio. Multiplying by it is invertible and mixes the bits well."""
 
@@ -72,11 +75,14 @@ class Counted(NamedTuple):
 
 def count_entries(names: list[bytes], values: list[bytes]) -> Counted:
     """Count OUT or IN entries, given all versions of some keys in order."""
-    sizes, do_live = sizes_of(names), sizes_of(values) > 0
+    sizes = sizes_of(names)
+    do_live = np.ones(len(values), bool) if all(values) else sizes_of(values) > 0
+    joined, begins = b"".join(names), sizes.cumsum() - sizes + keys.GROUP_BYTES
     balance, ends = 0, [np.empty(0, np.uint64)]
     for size, at in places_by(sizes):
-        entries = matrix_of(chosen(names, at), size)[:, keys.GROUP_BYTES : -keys.TIMESTAMP_BYTES]
-        entries = entries[_are_newest(entries) & do_live[at]]
+        entries = rows_at(joined, begins[at], size - keys.GROUP_BYTES - keys.TIMESTAMP_BYTES)
+        if not (are_counted := _are_newest(entries) & do_live[at]).all():
+            entries = entries[are_counted]
         balance -= _checksum(entries)
         ends.append(numbers_in(entries[:, 1 : 1 + ID_BYTES]))
     return Counted(Tally(balance=balance), np.concatenate(ends))
@@ -90,14 +96,48 @@ def _are_newest(user_keys: Matrix) -> Column:
     return are_newest
 
 
-def _checksum(entries: Matrix) -> int:
+def _have_ids(names: Matrix, ids: Matrix) -> bool:
+    """Compare the digests of records with the ids in their keys, which a client may have sent."""
+    return bool((numbers_in(names[:, :ID_BYTES]) == numbers_in(ids)).all())
+
+
+def _checksum(*fields: Matrix | bytes) -> int:
     """Hash keys without group and timestamp, 8 bytes at a time, and add the hashes."""
-    words = side_by_side(entries, bytes(-entries.shape[1] % 8)).view("<u8")
+    width = sum(len(field) if isinstance(field, bytes) else field.shape[1] for field in fields)
+    words = side_by_side(*fields, bytes(-width % 8)).view("<u8")
     stirred = np.zeros(len(words), np.uint64)
     for word in words.T:
-        stirred = (stirred ^ word) * _ODD
+        stirred ^= word
+        stirred *= _ODD
         stirred ^= stirred >> 32
     return int(stirred.sum())
+
+
+class _Records(NamedTuple):
+    """Some records of a batch, with the ids and inverted timestamps of their keys."""
+
+    batch: list[bytes]
+    places: Column
+    sizes: Column
+    heads: Matrix
+    """Up to ``_HEAD_BYTES_MAX`` of each record, padded with zeros."""
+    ids: Matrix
+    times: Matrix
+
+    def at(self, places: Column) -> _Records:
+        if len(places) == len(self.places):
+            return self
+        return _Records(self.batch, *(column.take(places, axis=0) for column in self[1:]))
+
+    def rejoined(self, fields: list[Matrix | bytes], width: int) -> list[bytes]:
+        """Return the records with ``fields`` in place of their first ``width`` bytes."""
+        matrix = side_by_side(*fields, self.heads[:, width:])
+        growth = matrix.shape[1] - self.heads.shape[1]
+        strings = padded_strings_in(matrix, np.minimum(self.sizes, _HEAD_BYTES_MAX) + growth)
+        long = np.flatnonzero(self.sizes > _HEAD_BYTES_MAX)
+        for at, place in zip(long.tolist(), self.places[long].tolist(), strict=True):
+            strings[at] += self.batch[place][_HEAD_BYTES_MAX:]
+        return strings
 
 
 class CountContext(NamedTuple):
@@ -126,73 +166,74 @@ class RecordCounter:
     def count(self, names: list[bytes], records: list[bytes]) -> Counted:
         """Count ENTITY records, given all versions of some keys in order."""
         _, ids, times = cut(matrix_of(names, sum(_RECORD_KEY)), *_RECORD_KEY)
-        heads = matrix_of(records, sum(EDGE_RECORD_HEAD))
+        sizes = sizes_of(records)
+        heads = matrix_of(records, sizes.max().clip(sum(EDGE_RECORD_HEAD), _HEAD_BYTES_MAX))
+        batch = _Records(records, np.arange(len(records)), sizes, heads, ids.copy(), times.copy())
         forms = heads[:, 0] * _are_newest(ids)  # 0 unless live
         tally, are_counted = Tally(), forms == 0
         for form, fields, count_batch in (
             (EDGE, EDGE_RECORD_HEAD, self._count_edges),
             (VERTEX, VERTEX_RECORD_HEAD, self._count_vertices),
         ):
-            sizes = numbers_in(cut(heads, *fields)[-1])
-            for size, at in places_by(sizes * ((forms == form) & (sizes <= LABEL_BYTES_MAX))):
-                counted, are_usual = count_batch(chosen(records, at), size, ids[at], times[at])
+            labels = numbers_in(cut(heads, *fields)[-1])
+            are_whole = (labels <= LABEL_BYTES_MAX) & (labels <= sizes - sum(fields))
+            for size, at in places_by(labels * ((forms == form) & are_whole)):
+                counted, are_usual = count_batch(batch.at(at), size)
                 are_counted[at] = are_usual
                 tally += counted
         at = np.flatnonzero(~are_counted)
         tally += self._count_each([(names[place], records[place]) for place in at.tolist()])
         return Counted(tally, numbers_in(ids[(forms & KIND_MASK) == VERTEX]))
 
-    def _count_edges(
-        self, records: list[bytes], size: int, ids: Matrix, times: Matrix
-    ) -> tuple[Tally, Column]:
+    def _count_edges(self, records: _Records, size: int) -> tuple[Tally, Column]:
         """Count edges with labels of ``size`` bytes. Also returns a mask of those counted."""
-        heads = matrix_of(records, width := sum(EDGE_RECORD_HEAD) + size)
-        _, nonce, source, target, _, label = cut(heads, *EDGE_RECORD_HEAD, size)
-        are_usual = rows_passing(label, self._is_plain)
-        edges, at = Edges(label, nonce, source, target).only(are_usual), np.flatnonzero(are_usual)
-        properties = [record[width:] for record in chosen(records, at)]
-        blocks = map(add, strings_in(edges.block_heads()), properties)
-        names = matrix_of([sha256(block).digest() for block in blocks], DIGEST_BYTES)
-        ids, times = ids[at], times[at]
-        if (names[:, :ID_BYTES] != ids).any():  # the row-by-row path reports the damage
-            return Tally(), np.zeros(len(records), bool)
-        prefix, present = keys.labels_prefix(self._asked.group, EDGE), [PRESENT] * len(at)
-        self.pairs.append(
-            PairBatch.of_fields(prefix, edges.text, keys.LABEL_END, ids, times, values=present)
-        )
-        entries = (side_by_side(*edges.entries(table, names)) for table in (keys.OUT, keys.IN))
-        balance = sum(map(_checksum, entries))
-        return Tally(total=self._sum(names, times), edges=len(at), balance=balance), are_usual
+        are_usual = rows_passing(cut(records.heads, *EDGE_RECORD_HEAD, size)[-1], self._is_plain)
+        records = records.at(np.flatnonzero(are_usual))
+        _, nonce, source, target, _, label = cut(records.heads, *EDGE_RECORD_HEAD, size)
+        edges, ids, times = Edges(label, nonce, source, target), records.ids, records.times
+        blocks = records.rejoined(edges.block_fields(), sum(EDGE_RECORD_HEAD) + size)
+        names = rows_in(b"".join([sha256(block).digest() for block in blocks]), DIGEST_BYTES)
+        if not _have_ids(names, ids):
+            return Tally(), np.zeros_like(are_usual)  # the row-by-row path reports the damage
+        prefix = keys.labels_prefix(self._asked.group, EDGE)
+        self.pairs.append(PairBatch.of_fields(prefix, edges.text, keys.LABEL_END, ids, times))
+        balance = sum(_checksum(*edges.entries(table, ids)) for table in (keys.OUT, keys.IN))
+        return Tally(total=self._sum(names, times), edges=len(ids), balance=balance), are_usual
 
     def _is_plain(self, encoded: bytes) -> bool:
         """Return True for a valid edge label that has no index."""
         label = label_in(encoded)
         return label is not None and label not in self._indexed
 
-    def _count_vertices(
-        self, records: list[bytes], size: int, ids: Matrix, times: Matrix
-    ) -> tuple[Tally, Column]:
-        heads = matrix_of(records, sum(VERTEX_RECORD_HEAD) + size)
-        _, rests, _, _, encoded = cut(heads, *VERTEX_RECORD_HEAD, size)
-        labels = list(map(labels_in, strings_in(encoded)))
-        are_usual = np.array([own is not None and self._indexed.isdisjoint(own) for own in labels])
-        at = np.flatnonzero(are_usual)
-        ends = strings_in(side_by_side(ids[at], times[at]))
+    def _count_vertices(self, records: _Records, size: int) -> tuple[Tally, Column]:
+        encoded = cut(records.heads, *VERTEX_RECORD_HEAD, size)[-1]
+        are_usual = rows_passing(encoded, self._are_plain)
+        records = records.at(np.flatnonzero(are_usual))
+        _, rests, _, _, encoded = cut(records.heads, *VERTEX_RECORD_HEAD, size)
+        labels, ends = strings_in(encoded), strings_in(side_by_side(records.ids, records.times))
+        prefix_of = partial(keys.label_prefix, self._asked.group, VERTEX)
+        prefixes = {own: list(map(prefix_of, labels_in(own) or ())) for own in set(labels)}
         entries = [
-            (keys.label_prefix(self._asked.group, VERTEX, label) + end, PRESENT)
-            for own, end in zip(chosen(labels, at), ends, strict=True)
-            for label in own or ()
+            (prefix + end, PRESENT)
+            for own, end in zip(labels, ends, strict=True)
+            for prefix in prefixes[own]
         ]
         self.pairs.append(PairBatch.of(entries))
-        names = side_by_side(ids[at], rests[at])
-        return Tally(total=self._sum(names, times[at]), vertices=len(at)), are_usual
+        names = side_by_side(records.ids, rests)
+        return Tally(total=self._sum(names, records.times), vertices=len(names)), are_usual
+
+    def _are_plain(self, encoded: bytes) -> bool:
+        """Like :meth:`_is_plain`, for the labels of a vertex."""
+        labels = labels_in(encoded)
+        return labels is not None and self._indexed.isdisjoint(labels)
 
     def _sum(self, names: Matrix, times: Matrix) -> bytes:
         """Return the checksum of first versions whose keys end in the inverted ``times``."""
-        if self._asked.checksum is ChecksumKind.ENTITY_DIGESTS:
-            return sum_bytes(sum_of_digests(strings_in(names)))
-        rows = strings_in(side_by_side(names, names, ~times, ~times))
-        return sum_bytes(sum_of_digests([sha256(row).digest() for row in rows]))
+        if self._asked.checksum is ChecksumKind.ROW_HASHES:
+            rows = strings_in(side_by_side(names, names, ~times, ~times))
+            names = rows_in(b"".join([sha256(row).digest() for row in rows]), DIGEST_BYTES)
+        sums = [int(word.sum(dtype=np.uint64)) for word in names.view(">u4").T]
+        return sum_bytes(sum(part << 32 * at for at, part in enumerate(reversed(sums))))
 
     def _count_each(self, records: list[Pair]) -> Tally:
         """Count row by row."""

@@ -37,13 +37,13 @@ from cluster_core.storage import keys, mvcc
 
 __all__ = ["IngestVerifier"]
 
-TURN_BYTES: Final = 256 << 10
-"""Bytes scanned per time slice: 2,000 usual records. A quarter of that is used if there are
+TURN_BYTES: Final = 512 << 10
+"""Bytes scanned per time slice: 4,000 usual records. An eighth of that is used if there are
 indexes, which need the row-by-row path.
 """
-TURN_PAIRS: Final = 4_000
+TURN_PAIRS: Final = 6_000
 """Roughly the pairs produced per time slice. A vertex may have 100 labels and as many indexes."""
-STEP_TURNS: Final = 12
+STEP_TURNS: Final = 10
 """Time slices per step. Each step costs a request, a Raft round and a log entry."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
@@ -147,8 +147,8 @@ class IngestVerifier:
         has_indexes = any(
             one.state < IndexState.DROPPING for one in evaluation.definitions.values()
         )
-        most = TURN_BYTES // 4 if table == keys.ENTITY and has_indexes else TURN_BYTES
-        tally, size = Tally(), most // 8
+        most = TURN_BYTES // 8 if table == keys.ENTITY and has_indexes else TURN_BYTES
+        tally, size = Tally(), most // 16
         pieces: list[KeyRun] = []
         for _ in range(STEP_TURNS):
             names, values = self._engine.read(DATA, begin, end, size)

@@ -12,13 +12,17 @@ from unittest.mock import Mock, patch
 
 import pytest
 
+from cluster_core.graph.model.blocks import digest_of
+from cluster_core.jobs.archive.column_pages import decode_columns, is_column_page
+from cluster_core.jobs.archive.segments import decode_firsts
 from kotoba_server.importer.formats import text_files
-from kotoba_server.importer.ledger import Counts, Ledger
+from kotoba_server.importer.ledger import Counts, Ledger, names
 from kotoba_server.importer.loading.bulk_load import BulkLoad
 from kotoba_server.importer.model.rows import Names
 from kotoba_server.importer.model.sources import Source
 from kotoba_server.importer.reading import Reading
 
+AT = 1 << 60
 VALUES = [
     *(1, -0.0, 2.5, True, "", "é", None, 1 << 63, [1, -0.0], [[1]], [None], [1] * 10_001, {"a": 1}),
     *({"/": {"date": "2020-01-31"}}, {"/": {"date": "never"}}, [{"/": {"bytes": "AA"}}]),
@@ -61,12 +65,26 @@ FILES = {
 }
 
 
-def loaded(folder: Path, chunk_rows: int) -> list[object]:
-    """The pages, errors and sums of all files."""
+def status_of(cluster_version: int, body_bytes_max: int = 16 << 20) -> dict[str, Any]:
+    return {"upgrade": {"cluster_version": cluster_version}, "body_bytes_max": body_bytes_max}
+
+
+def blocks_in(packed: bytes) -> list[bytes]:
+    if not is_column_page(packed):
+        return sorted(decode_firsts(packed, AT).blocks)
+    page = decode_columns(packed, AT)
+    edges = list(map(page.block, range(len(page.labels))))
+    assert page.ids == b"".join(digest_of(block)[:8] for block in edges)
+    return sorted(page.blocks + edges)
+
+
+def loaded(folder: Path, chunk_rows: int, cluster_version: int) -> list[object]:
+    """The blocks, errors and sums of all files."""
     made: list[object] = []
     folder.mkdir()
     with closing(Ledger(folder / "state")) as ledger:
-        first = BulkLoad(Mock(), ledger, Mock())
+        first = BulkLoad(Mock(status=status_of(cluster_version)), ledger, Mock())
+        first._as_of = AT
         for name, text in FILES.items():
             (path := folder / name).write_text(text)
             kind: Any = "edges" if "edges" in name else "nodes"
@@ -76,7 +94,8 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
                 for number, chunk in enumerate(reading.chunks(chunk_rows, 1 << 20)):
                     pages, arrived = first._segments_of(file, name, chunk)
                     ledger.chunks.finish(file, number, Counts(), arrived.nodes, [])
-                    made += (pages, arrived.errors, arrived.total)
+                    assert all(is_column_page(it) == (cluster_version >= 11) for it in pages)
+                    made += (list(map(blocks_in, pages)), arrived.errors, arrived.total)
         return [*made, sorted(ledger.names.written())]
 
 
@@ -96,17 +115,53 @@ def test_columnar_and_row_by_row_loading_give_the_same_result(
         patch.object(text_files, "_BLOCK_CHARACTERS", 64),
     ):
         with patch.object(BulkLoad, "_by_columns", noting):
-            quickly = loaded(tmp_path / "quickly", chunk_rows)
+            quickly = loaded(tmp_path / "quickly", chunk_rows, 11)
+        assert loaded(tmp_path / "in segments", chunk_rows, 10) == quickly
         with patch.object(BulkLoad, "_by_columns", return_value=None):
-            assert loaded(tmp_path / "slowly", chunk_rows) == quickly
+            assert loaded(tmp_path / "slowly", chunk_rows, 11) == quickly
     assert any(taken)
     assert not all(taken)
+
+
+@pytest.mark.parametrize(
+    ("status", "rows", "connections"),
+    [
+        (status_of(11), 20_000, 16),
+        (status_of(10), 5_000, 64),
+        (status_of(11, body_bytes_max=1 << 20), 5_000, 64),
+        ({"upgrade": None}, 5_000, 64),
+        ({}, 5_000, 64),
+    ],
+)
+def test_long_pages_go_only_to_a_cluster_that_accepts_them(
+    status: dict[str, Any], rows: int, connections: int
+) -> None:
+    load = BulkLoad(Mock(status=status), Mock(), Mock())
+    assert (load.chunk_rows, load.connections(load.chunk_rows)) == (rows, connections)
+    assert load.connections(1) == 64
+
+
+@pytest.mark.parametrize(("memory_bytes", "cached"), [(0, 3), (5 * 8 * 160, 5)])
+def test_a_bulk_load_caches_more_names_on_a_larger_machine(
+    tmp_path: Path, memory_bytes: int, cached: int
+) -> None:
+    with (
+        closing(Ledger(tmp_path / "state")) as ledger,
+        patch.multiple(names, _RECENT_MAX=1, _RECENT_MIN_AT_FIRST=3),
+        patch.object(names, "_recent_max_at_first", names._recent_max_at_first.__wrapped__),
+        patch("kotoba_server.settings.memory.usable_memory_bytes", return_value=memory_bytes),
+    ):
+        ledger.begin_bulk_load()
+        for line, name in enumerate("abcdefg"):
+            assert ledger.names.enter_all(Names("p", [name]), 1, [line], [name.encode()])
+        assert ledger.names.digests(Names("p", ["a", "g"])) == [b"a", b"g"]
+        assert len(ledger.names._recent["p"]) == cached
 
 
 def test_import_ids_are_recorded_atomically(tmp_path: Path) -> None:
     with closing(Ledger(tmp_path / "state")) as ledger:
         assert ledger.names.enter_all(Names("p", ["a", "b"]), 1, [2, 3], [b"A", b"B"])
-        for names in (["c", "b"], ["c", "c"]):
-            assert not ledger.names.enter_all(Names("p", names), 1, [4, 5], [b"C", b"D"])
+        for taken in (["c", "b"], ["c", "c"]):
+            assert not ledger.names.enter_all(Names("p", taken), 1, [4, 5], [b"C", b"D"])
         assert ledger.names.digests(Names("p", ["b", "c", "a"])) == [b"B", None, b"A"]
         assert ledger.names.digests(Names("q", ["a"])) == [None]

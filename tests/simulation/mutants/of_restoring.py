@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.types import GroupId
 from cluster_core.jobs.archive import repository
-from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder
+from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder, tally
 from cluster_core.jobs.ingest.job import IngestJob, Tally
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer
 from cluster_core.jobs.ingest.partitions import IngestPartitions
@@ -51,8 +51,8 @@ def acknowledges_buffered_keys(patch: pytest.MonkeyPatch) -> None:
     """Keys count as loaded once the leader has buffered them in memory."""
     add = KeyBuffer.add
 
-    async def hastily(self: KeyBuffer, *piece: Any, lingers: bool) -> None:
-        ignore_outcome(asyncio.ensure_future(add(self, *piece, lingers=lingers)))
+    async def hastily(self: KeyBuffer, *piece: Any, **how: Any) -> None:
+        ignore_outcome(asyncio.ensure_future(add(self, *piece, **how)))
 
     patch.setattr(KeyBuffer, "add", hastily)
 
@@ -91,6 +91,11 @@ def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
 def skips_endpoint_verification(patch: pytest.MonkeyPatch) -> None:
     """Verification does not check that the endpoints of edges exist."""
     patch.setattr(IngestVerifier, "_has_vertex", lambda *_: True)
+
+
+def trusts_the_ids_of_edges(patch: pytest.MonkeyPatch) -> None:
+    """Verification hashes an edge, but does not compare the digest with its id."""
+    patch.setattr(tally, "_have_ids", lambda names, ids: True)
 
 
 def skips_checksum_comparison(patch: pytest.MonkeyPatch) -> None:
@@ -200,6 +205,11 @@ MUTANTS = [
         skips_endpoint_verification,
         "a restored cluster opens only when each edge has both ends",
         Everywhere(restoring.bring_half_edges),
+    ),
+    _seen_by(
+        trusts_the_ids_of_edges,
+        "a loaded database opens only when each edge is stored under its own id",
+        Everywhere(restoring.bring_an_edge_under_another_id),
     ),
     _seen_by(
         skips_checksum_comparison,

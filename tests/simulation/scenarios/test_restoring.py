@@ -62,6 +62,7 @@ def test_a_restore_survives_a_crash_of_any_server_at_any_step(seed: int, nodes: 
         restoring.lead_again_with_a_table,
         restoring.bring_what_has_not_expired,
         restoring.bring_half_edges,
+        restoring.bring_an_edge_under_another_id,
         restoring.bring_the_future,
         restoring.look_into_the_gap,
     ],

@@ -43,7 +43,7 @@ from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.scan.plan import FindEdges, FindNodes, Traverse
 from cluster_core.scan.plan import History as Versions
 from cluster_core.storage import keys
-from tests.cluster_core.jobs.archive.examples import edge, vertex
+from tests.cluster_core.jobs.archive.examples import columns_of, edge, vertex
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director
@@ -70,6 +70,7 @@ __all__ = [
     "begin",
     "bring_a_deletion_first",
     "bring_a_page_late",
+    "bring_an_edge_under_another_id",
     "bring_api_keys",
     "bring_half_edges",
     "bring_the_future",
@@ -300,7 +301,9 @@ async def _insist(
 
 
 async def _send(world: World, name: str, rows: list[Row]) -> None:
-    await _insist(world, lambda cluster: cluster.load_page(name, encode_page(Segment(rows))[1]))
+    """Send rows as a segment or as a column page, as clients of different releases do."""
+    pages = encode_page(Segment(rows))[1], columns_of(rows, rows[0].written).encode()
+    await _insist(world, lambda cluster: cluster.load_page(name, world.random.choice(pages)))
 
 
 def _sum(rows: list[Row]) -> int:
@@ -348,6 +351,25 @@ async def crash_with_gathered_keys(world: World) -> None:
     await _finish(world, "first", rows, "a page that was answered is lost")
     await at_rest(world, watch, History())
     await require_graph(leader, {row.entity: row for row in rows})
+
+
+async def bring_an_edge_under_another_id(world: World) -> None:
+    """A client's column page has a wrong id for an edge, and its checksum is that of the rows."""
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    page = columns_of(rows, rows[0].written)
+    page.ids[0] ^= 1
+    await _insist(world, lambda cluster: cluster.load_page("first", page.encode()))
+    await _insist(world, lambda cluster: cluster.finish_load("first", _sum(rows)))
+
+    def has_ended() -> bool:
+        job = job_of(world)
+        return job is not None and (job.state == "done" or bool(job.problem))
+
+    await world.until(has_ended, 60, "the load opens or reports a problem")
+    assert (await come_to(world, "checking", "done")).state != "done", "a wrong id is stored"
+    await world.nodes[0].ask(KotobaCluster.give_up_restore)
+    await come_to(world, "given_up")
 
 
 async def give_up_with_gathered_keys(world: World) -> None:

@@ -27,8 +27,7 @@ from kotoba_server.connection.database import (
     use_database,
 )
 from kotoba_server.importer.ledger import Ledger, LedgerFailed
-from kotoba_server.importer.loading.bulk_load import CHUNK_ROWS as PAGE_ROWS
-from kotoba_server.importer.loading.bulk_load import PAGES_AT_ONCE, BulkLoad
+from kotoba_server.importer.loading.bulk_load import BulkLoad
 from kotoba_server.importer.loading.loader import (
     CONNECTIONS,
     FileReport,
@@ -216,8 +215,8 @@ class _Run:
             api,
             ledger,
             meter,
-            connections=options.connections or (PAGES_AT_ONCE if options.initial else CONNECTIONS),
-            chunk_rows=options.chunk_rows or (PAGE_ROWS if options.initial else None),
+            connections=options.connections or CONNECTIONS,
+            chunk_rows=options.chunk_rows,
             errors_max=options.errors_max,
         )
 
@@ -254,7 +253,10 @@ class _Run:
         require_ends(self._inputs, lambda space: not again and self._ledger.names.has_space(space))
         bulk = BulkLoad(self._api, self._ledger, self._meter)
         await bulk.begin(again=again)
-        return await bulk.load(self._loader(carry=bulk.carry), self._identified)
+        chunk_rows = self._options.chunk_rows or bulk.chunk_rows
+        connections = self._options.connections or bulk.connections(chunk_rows)
+        loader = self._loader(carry=bulk.carry, chunk_rows=chunk_rows, connections=connections)
+        return await bulk.load(loader, self._identified)
 
     async def _update(self, keys: _Keys) -> list[FileReport]:
         api, options, ledger = self._api, self._options, self._ledger

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
 from itertools import repeat
 from typing import Any, Final, NamedTuple
 
@@ -23,8 +24,10 @@ _RECENT_MAX: Final = 500_000
 """Node digests that are cached in memory (about 80 MB). A look-up in the file takes as
 long as all other work for one end of an edge.
 """
-_RECENT_MAX_AT_FIRST: Final = 2_000_000
+_RECENT_MIN_AT_FIRST: Final = 2_000_000
 """The same for a bulk load, where two look-ups take as long as all other work for an edge."""
+_MEMORY_PER_RECENT: Final = 8 * 160
+"""A bulk load caches more while that takes at most an eighth of the machine's memory."""
 
 
 class Place(NamedTuple):
@@ -200,7 +203,14 @@ class NodeNames:
 
     def _has_room(self) -> bool:
         count = sum(map(len, self._recent.values()))
-        return count < (_RECENT_MAX_AT_FIRST if self._db.is_bulk_load else _RECENT_MAX)
+        return count < _RECENT_MAX or (self._db.is_bulk_load and count < _recent_max_at_first())
+
+
+@cache
+def _recent_max_at_first() -> int:
+    from kotoba_server.settings.memory import usable_memory_bytes  # imports all of the settings
+
+    return max(_RECENT_MIN_AT_FIRST, usable_memory_bytes() // _MEMORY_PER_RECENT)
 
 
 class MergeIdentities:

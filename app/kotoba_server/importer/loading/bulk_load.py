@@ -9,7 +9,7 @@ is therefore the same segment, and changes nothing.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from hashlib import sha256
 from itertools import starmap
 from operator import mod
@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.versioning.versions import COLUMN_PAGES
 from cluster_core.errors import RequestError
 from cluster_core.graph.indexes.unique import UniqueIndexes, unique_keys
 from cluster_core.graph.model.blocks import (
@@ -39,7 +40,8 @@ from cluster_core.graph.model.values import (
 from cluster_core.graph.requests.operations import CreateEdge, CreateNode
 from cluster_core.graph.requests.validation import check_operation, check_size
 from cluster_core.jobs.archive import rows as archived
-from cluster_core.jobs.archive.segments import PAGE_ROWS_MAX, pages_of_firsts
+from cluster_core.jobs.archive.column_pages import COLUMN_ROWS_MAX, ColumnPage
+from cluster_core.jobs.archive.segments import PAGE_BYTES_MAX, PAGE_ROWS_MAX, pages_of_firsts
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api, GaveUp
 from kotoba_server.importer.ledger import Ledger, Place, RowError
@@ -64,14 +66,12 @@ from kotoba_server.importer.model.rows import (
 from kotoba_server.importer.planning.derived import Identified
 from kotoba_server.importer.progress import Meter
 
-__all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "BulkLoad"]
+__all__ = ["BulkLoad"]
 
-CHUNK_ROWS: Final = PAGE_ROWS_MAX
-"""A segment costs one request per server and one piece per partition, regardless of its rows."""
-PAGES_AT_ONCE: Final = 64
-"""Segments in flight. Leaders combine the keys of half as many into one piece."""
+_ROWS_AT_ONCE: Final = 64 * PAGE_ROWS_MAX
+"""Rows in flight. Leaders combine the keys of half as many into one log entry."""
 
-_BATCH_ROWS: Final = 500
+_BATCH_ROWS: Final = 2_000
 """Rows validated together; this many stay in the CPU cache."""
 
 _TOO_LATE: Final = ("opening", "done")
@@ -96,6 +96,8 @@ class _Encoded(NamedTuple):
     digests: list[bytes]
     nodes: list[tuple[Key, bytes]]
     errors: list[RowError]
+    edge_fields: Sequence[Iterable[Any]] = ()
+    """For a batch of edges: the columns of labels, nonces, sources, targets and properties."""
 
     def add(self, more: _Encoded) -> None:
         self.blocks.extend(more.blocks)
@@ -116,6 +118,22 @@ class BulkLoad:
         self._unique: UniqueIndexes = {}
         self._shapes: set[_Shape] = set()
         """Shapes already validated. A file has few, and simple values need no other check."""
+
+    @property
+    def _sends_columns(self) -> bool:
+        """True if all servers read column pages, and their default size is allowed."""
+        status = self._api.status
+        version: int = (status.get("upgrade") or {}).get("cluster_version", 0)
+        return version >= COLUMN_PAGES and status.get("body_bytes_max", 0) >= PAGE_BYTES_MAX
+
+    @property
+    def chunk_rows(self) -> int:
+        """A page costs one request per server and pieces for every partition, whatever its rows."""
+        return COLUMN_ROWS_MAX if self._sends_columns else PAGE_ROWS_MAX
+
+    @staticmethod
+    def connections(chunk_rows: int) -> int:
+        return _ROWS_AT_ONCE // max(chunk_rows, PAGE_ROWS_MAX)
 
     @property
     def _path(self) -> str:
@@ -184,14 +202,23 @@ class BulkLoad:
     ) -> tuple[list[bytes], Arrived]:
         """Encode a chunk and empty it, because live row objects slow down all other work."""
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
-        made = _Encoded([], [], [], [])
+        made, page = _Encoded([], [], [], []), ColumnPage(self._as_of)
         chunk.reverse()
         while chunk:
             rows = chunk.pop()
             for begin in range(0, len(rows), _BATCH_ROWS):
                 few = rows[begin : begin + _BATCH_ROWS]
-                made.add(self._by_columns(file, few, stem) or self._row_by_row(file, few, stem))
-        pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
+                encoded = self._by_columns(file, few, stem) or self._row_by_row(file, few, stem)
+                made.add(encoded)
+                if encoded.edge_fields:
+                    page.add_edges(encoded.digests, *encoded.edge_fields)
+                else:
+                    page.blocks += encoded.blocks
+        is_small = 0 < sum(map(len, made.blocks)) <= PAGE_BYTES_MAX // 2
+        if self._sends_columns and is_small:
+            pages = [page.encode()]
+        else:
+            pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
         total = archived.sum_of_digests(made.digests)
         return pages, Arrived(
             made.nodes, made.errors, created=len(made.blocks), total=total, entities=made.digests
@@ -209,12 +236,15 @@ class BulkLoad:
             return None
         forms = {labels: _form(labels) for labels in set(batch.labels)}
         nonces = [stem + line.to_bytes(_LINE_BYTES) for line in batch.lines]
-        parts = zip(nonces, *ends, encode_columns(columns, len(batch)), strict=True)
-        blocks = list(map(mod, map(forms.get, batch.labels), parts))
+        fields: tuple[Sequence[Any], ...] = (nonces, *ends, encode_columns(columns, len(batch)))
+        blocks = list(map(mod, map(forms.get, batch.labels), zip(*fields, strict=True)))
         if not _are_within_limits(max(map(len, blocks)), columns):
             return None
         made = _Encoded(blocks, [sha256(block).digest() for block in blocks], [], [])
-        if batch.has_edges or not batch.named:
+        if batch.has_edges:
+            labels = {label: encode_label(label) for label in forms}
+            return made._replace(edge_fields=(map(labels.get, batch.labels), *fields))
+        if not batch.named:
             return made
         are_new = self._ledger.names.enter_all(batch.named[0], file, batch.lines, made.digests)
         return made if are_new else None

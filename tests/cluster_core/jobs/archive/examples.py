@@ -7,11 +7,15 @@ from cluster_core.common.types import id_of
 from cluster_core.graph.model.blocks import (
     decode_block,
     digest_of,
+    encode_label,
+    encode_properties,
     first_edge_block,
     first_node_block,
+    linked_digest,
     next_block,
 )
 from cluster_core.graph.model.records import next_record
+from cluster_core.jobs.archive.column_pages import ColumnPage
 from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, home_of, record_of, row_of, sum_of
@@ -75,3 +79,17 @@ async def shelve(
         await repository.put_page(span, name, packed)
     await repository.finish(manifest)
     return manifest
+
+
+def columns_of(rows: list[Row], written: int) -> ColumnPage:
+    """The column page of first versions."""
+    page = ColumnPage(written)
+    for row in rows:
+        block = decode_block(row.block)
+        if block["kind"] == "node":
+            page.blocks.append(row.block)
+            continue
+        ends = (linked_digest(block[end]) for end in ("source", "target"))
+        label, properties = encode_label(block["label"]), encode_properties(block["properties"])
+        page.add_edges(*([it] for it in (row.entity, label, block["nonce"], *ends, properties)))
+    return page

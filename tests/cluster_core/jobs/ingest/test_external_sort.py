@@ -31,7 +31,7 @@ def pair_of(table: bytes, number: int) -> Pair:
 def gathered(all_: list[list[Pair]]) -> MemoryEngine:
     engine = MemoryEngine()
     for index, pairs in enumerate(all_):
-        chunks, batch = chunks_of(GROUP, PairBatch.of(sorted(pairs)), index), engine.batch()
+        chunks, batch = chunks_of(GROUP, [PairBatch.of(sorted(pairs))], index), engine.batch()
         batch.put_all(GATHERED, chunks[::2], chunks[1::2])
         engine.write(batch)
     return engine

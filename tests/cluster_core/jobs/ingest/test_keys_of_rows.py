@@ -4,22 +4,28 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import chain
+from operator import mod
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock, patch
 
+import msgspec
 import numpy as np
 import pytest
 
-from cluster_core.common.config import LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.common.types import GroupId
-from cluster_core.errors import Conflict, StorageFailed
+from cluster_core.errors import BackupDamaged, Conflict, StorageFailed, TooLarge, Unavailable
 from cluster_core.graph.indexes.derived import Pair
 from cluster_core.graph.model.blocks import (
+    digest_of,
     encode_columns,
     encode_label,
     encode_labels,
+    encode_properties,
     first_edge_block,
     first_node_block,
     link_of,
@@ -27,17 +33,18 @@ from cluster_core.graph.model.blocks import (
 from cluster_core.graph.model.records import VERTEX, edge_form, record_kind, vertex_form
 from cluster_core.graph.model.temporal import from_text
 from cluster_core.graph.model.values import are_all_scalar, are_simple
+from cluster_core.jobs.archive.column_pages import ColumnPage, decode_columns, is_column_page
 from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of, sum_of_digests
-from cluster_core.jobs.archive.segments import FirstVersionBatch
-from cluster_core.jobs.ingest import key_buffer, partitions, verifier
+from cluster_core.jobs.archive.segments import FirstVersionBatch, Segment, encode_page
+from cluster_core.jobs.ingest import key_buffer, partitions, segment_loader, verifier
 from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
 from cluster_core.jobs.ingest.job import Tally
 from cluster_core.jobs.ingest.key_buffer import LINGER_S, PAGES_GATHERED, KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
-from cluster_core.jobs.ingest.segment_loader import pairs_of
+from cluster_core.jobs.ingest.segment_loader import SegmentLoader, pairs_of
 from cluster_core.jobs.ingest.tally import CountContext, RecordCounter, count_entries
 from cluster_core.storage import keys
-from tests.cluster_core.jobs.archive.examples import created, vertex
+from tests.cluster_core.jobs.archive.examples import columns_of, created, vertex
 from tests.simulation.harness.world import World, play
 
 ADA, BOB = vertex("Ada", 1).entity, vertex("Bob", 1).entity
@@ -105,6 +112,71 @@ def test_the_fast_path_produces_the_same_keys_as_the_general_path() -> None:
         assert packed([row]) == alone
 
 
+async def loaded_pairs(page: bytes, limits: LimitConfig = LIMITS, version: int = 11) -> list[Pair]:
+    """The pairs that a server sends to the partitions for a page of a bulk load."""
+    ingest = Mock(partitions=SEVEN, cluster_version=lambda: version, put=AsyncMock())
+    loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(limits=limits))
+    await loader.load_firsts(page, 1, 255)
+    return sorted_pairs([PairBatch.decode(piece.run) for piece in ingest.put.call_args.args[0]])
+
+
+def column_page(label: bytes, properties: bytes) -> bytes:
+    """A page with a usual edge, and one with these encoded fields."""
+    page, fields = ColumnPage(255), ([bytes(16)] * 2, [ADA] * 2, [BOB] * 2, [b"\xa0", properties])
+    labels = [encode_label("A"), label]
+    blocks = map(mod, map(edge_form, labels), zip(*fields, strict=True))
+    page.add_edges(map(digest_of, blocks), labels, *fields)
+    return page.encode()
+
+
+async def test_a_column_page_gives_the_same_pairs_as_its_rows() -> None:
+    rows = [created(block, 255) for block in (*USUAL, *UNUSUAL[2:5:2])]
+    with patch.object(segment_loader, "USUAL_BYTES_PER_TURN", 1_000):
+        found = await loaded_pairs(columns_of(rows, 255).encode())
+    assert found == sorted(pair for row in rows for pair in pairs_of(row, SEVEN, LIMITS))
+
+
+@pytest.mark.slow
+async def test_a_column_page_is_refused_whenever_a_segment_of_its_rows_is() -> None:
+    async def outcome(page: bytes) -> object:
+        try:
+            return await loaded_pairs(page, LimitConfig(entity_bytes_max=1_024))
+        except (BackupDamaged, TooLarge) as error:
+            return type(error)
+
+    label, properties = encode_label("AB"), encode_properties(SIMPLE)
+    others = ({"n" * 257: 1}, {"a": "x" * 900}, {"a": "x" * 800}, {"": 1}, OTHERS)
+    cases = [(it, properties) for it in (*damaged(label), encode_label("L" * 257))]
+    cases += [(label, it) for it in (*damaged(properties), *map(encode_properties, others))]
+    kinds = set()
+    for fields in cases:
+        page = decode_columns(packed := column_page(*fields), 255)
+        segment = Segment([created(page.block(edge), 255) for edge in range(2)])
+        found = await outcome(packed)
+        assert found == await outcome(encode_page(segment)[1])
+        kinds.add(found if isinstance(found, type) else list)
+    assert kinds == {list, BackupDamaged, TooLarge}
+
+
+async def test_a_column_page_waits_for_its_cluster_version() -> None:
+    with pytest.raises(Unavailable, match="cluster version 11"):
+        await loaded_pairs(column_page(encode_label("A"), b"\xa0"), version=10)
+
+
+def test_a_damaged_or_misplaced_column_page_is_refused() -> None:
+    page = columns_of([created(block, 5) for block in USUAL[:2]], 5)
+    packed = page.encode()
+    for other in filter(is_column_page, damaged(packed)):
+        with suppress(BackupDamaged):
+            assert decode_columns(other, 5) == page  # a frame's header has bits without effect
+    with pytest.raises(BackupDamaged, match="written at its as_of"):
+        decode_columns(packed, 6)
+    for name in ("labels", "properties", "ids", "nonces", "sources", "targets"):
+        shorter = msgspec.structs.replace(page, **{name: getattr(page, name)[:-1]})
+        with pytest.raises(BackupDamaged, match="differ in length"):
+            decode_columns(shorter.encode(), 5)
+
+
 def stored(table: bytes) -> tuple[list[Pair], list[Pair]]:
     """All versions in order, and those that live. Of each third key the newest is a deletion, and
     of each third an older one is."""
@@ -147,6 +219,16 @@ def test_each_kind_of_checksum_is_verified_as_its_sender_computes_it() -> None:
         checksum = ChecksumKind.of_ingest(is_bulk_load=is_bulk_load)
         tally, _ = RecordCounter(CountContext(1, ONE, {}, {}, 9, checksum)).count(*columns(records))
         assert int.from_bytes(tally.total) == total
+
+
+def test_records_of_any_length_and_ending_are_counted_in_batches() -> None:
+    texts = [{"a": "x" * size + end} for size in range(236, 250) for end in ("x", "\0\0")]
+    rows = [created(first_edge_block("A", ADA, BOB, it, bytes(16)), 5) for it in (*texts, {"a": 0})]
+    counter = RecordCounter(CountContext(1, ONE, {}, {}, 9, ChecksumKind.ENTITY_DIGESTS))
+    with patch.object(counter, "_count_each", wraps=counter._count_each) as singly:
+        tally, _ = counter.count(*columns(sorted(pairs_of(row, ONE, LIMITS)[0] for row in rows)))
+    singly.assert_called_once_with([])
+    assert int.from_bytes(tally.total) == sum_of_digests(row.entity for row in rows)
 
 
 def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
@@ -214,7 +296,10 @@ def test_chunks_are_small_and_cover_all_pairs() -> None:
     pairs = [(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(s)) for n, s in enumerate(sizes)]
     pairs.append((keys.unique(1, b"key"), ADA))
     found: list[Pair] = []
-    for piece in partitions.pieces_of([PairBatch.of(pairs), PairBatch.of([])], 1, lingers=False):
+    batches = [PairBatch.of(pairs), PairBatch.of([])]
+    pieces = partitions.pieces_of(batches, 1, lingers=False, pages=4)
+    assert [(it.group, it.pages) for it in pieces if it.pages] == [(1, 4), (2, 4)]
+    for piece in pieces:
         run = list(PairBatch.decode(piece.run))
         assert len(run) == 1 or len(piece.run) <= partitions.PIECE_BYTES
         assert {key[:2] for key, _ in run} == {keys.group_prefix(piece.group)}

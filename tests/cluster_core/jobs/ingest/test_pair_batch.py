@@ -35,6 +35,9 @@ def test_pairs_are_sorted_and_searched_by_key(
     assert list(merged) == list(merged.narrowed()) == expected
     assert list(merged.distinct()) == sorted(set(expected))
     assert [pair for part in merged.cut(3) for pair in part] == expected
+    presorted = list(PairBatch.joined(list(map(PairBatch.of, lists))).presorted())
+    assert sorted(presorted) == expected
+    assert [key[:4] for key, _ in presorted] == [key[:4] for key, _ in expected]
     keys = [key for key, _ in expected]
     for bound in (other[0][:size], *(key[:size] for key in keys)):
         assert merged.below(bound) == bisect_left(keys, bound)
@@ -50,6 +53,15 @@ def test_pairs_are_sorted_and_searched_by_key(
 @given(st.lists(pairs(), min_size=1))
 def test_pairs_round_trip_over_the_wire(some: list[Pair]) -> None:
     assert list(PairBatch.decode(PairBatch.of(some).encode())) == some
+
+
+def test_entries_are_encoded_and_merged_like_other_pairs() -> None:
+    entries, others = [(b"key\0\0", b"\1"), (b"keys", b"\1")], [(b"keyA", b"\1"), (b"keyB", b"")]
+    batches = [PairBatch.of(entries), PairBatch.of(others), PairBatch.of([])]
+    assert batches[0].encode() == msgspec.msgpack.encode((6, b"key\0\0\1keys\1\0", [b"\1"] * 2))
+    assert [batch.size for batch in batches[:2]] == [11, 9]
+    assert list(map(list, PairBatch.joined_by_kind(batches * 2))) == [entries * 2, others * 2]
+    assert list(PairBatch.decode(PairBatch.merged(batches).encode())) == sorted(entries + others)
 
 
 @pytest.mark.parametrize(
