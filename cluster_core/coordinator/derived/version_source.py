@@ -59,6 +59,8 @@ PAGE_VERSIONS: Final = 2_000
 PAGE_BYTES: Final = 256 << 10
 LARGE_GRAPH_VERSIONS: Final = 20_000
 """For a graph with fewer versions, the cache is built in a tenth of a second."""
+_PAIRS_PER_VERSION: Final = 8
+"""A page also ends after the work for its versions, if most of what it reads is out of scope."""
 _PAIRS_PER_SLICE: Final = 2_000
 _LAG_S_MAX: Final = 0.5
 _RECORDS_PER_RUN: Final = 256
@@ -315,7 +317,7 @@ class VersionSource:
             raise NoLeader(f"the store of {self._reads.node_id} is damaged") from error
 
     async def _read(self, request: _PageRequest) -> VersionPage:
-        page, after, size = VersionPage(), request.after, 0
+        page, after, size, pairs = VersionPage(), request.after, 0, 0
         point, time_slice = request.point, TimeSlice(_PAIRS_PER_SLICE)
         for partition in request.partitions:
             replica = self._require_history(partition, request)
@@ -334,7 +336,8 @@ class VersionSource:
                 page.records += (sent := list(map(stripped, records)) if is_foreign else records)
                 size += sum(map(len, sent))
                 await time_slice.spend(read)
-                if len(page.keys) >= PAGE_VERSIONS or 2 * size >= PAGE_BYTES:
+                is_full = len(page.keys) >= PAGE_VERSIONS or 2 * size >= PAGE_BYTES
+                if is_full or (pairs := pairs + read) >= _PAIRS_PER_VERSION * PAGE_VERSIONS:
                     break
             else:
                 after = b""

@@ -70,6 +70,28 @@ def test_a_search_index_reads_only_its_labels(records_read):
     play_searched(scenario, 0, nodes=1, config=replace(IDLE, storage=WITHOUT_CACHE))
 
 
+def test_a_page_is_short_even_if_it_has_nothing_to_send(monkeypatch):
+    pages, read = [], VersionSource._read
+
+    async def recorded(self, request):
+        pages.append(await read(self, request))
+        return pages[-1]
+
+    async def scenario(world):
+        await settle(world, AT_HOME_S)
+        (node,) = world.nodes
+        await cypher(node, "UNWIND range(1, 100) AS x CREATE (:Doc)")
+        await cypher(node, "MATCH (v:Doc) REMOVE v:Doc")
+        monkeypatch.setattr(VersionSource, "_read", recorded)
+        await cypher(node, INDEXES["near"])
+        assert (await searched(node), len(pages) > 3) == ([], True)
+        pages.clear()
+        await cypher(node, "MATCH (v) SET v.n = 1")
+        assert (await searched(node), len(pages) > 3) == ([], True)
+
+    play_searched(scenario, 0, nodes=1, config=replace(IDLE, storage=WITHOUT_CACHE))
+
+
 @pytest.mark.parametrize("spokes", [6, 60], ids=["advanced", "beyond the tail"])
 @pytest.mark.parametrize("nodes", [1, 5])
 def test_the_cache_serves_while_the_edges_of_a_hub_are_deleted(nodes, spokes):
