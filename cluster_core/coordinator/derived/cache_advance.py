@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import aclosing, closing
 from dataclasses import dataclass
-from itertools import starmap
+from itertools import groupby, starmap
 from operator import attrgetter
 from typing import Final
 
@@ -17,7 +17,7 @@ from cluster_core.columns.lifecycle.budget import CacheBudget
 from cluster_core.columns.reads.view import GraphView
 from cluster_core.columns.tables.table import TAIL_ROW_BYTES
 from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
-from cluster_core.common.types import ID_BYTES, NodeId, Partition, Timestamp
+from cluster_core.common.types import ID_BYTES, EntityId, NodeId, Partition, Timestamp
 from cluster_core.coordinator.derived.version_arrays import versions_in
 from cluster_core.coordinator.derived.version_source import (
     ChangeCursor,
@@ -87,8 +87,9 @@ class Advancer:
                 await view.hold_edges(split_edge(version.record)[0] for version in some)
             await self._apply(generation.change_vertex, vertices)
             await self._apply(generation.change_edge, edges)
-            for hub in hubs:
-                await self._detach(view, hub, point.timestamp)
+            for timestamp, some in groupby(hubs, attrgetter("timestamp")):
+                ids = [hub.id.to_bytes(ID_BYTES) for hub in some]
+                await self._detach(view, ids, timestamp, point.timestamp)
             generation.complete(point.timestamp)
         current.point, current.cursor.states = point, states
         current.is_full = (
@@ -103,24 +104,27 @@ class Advancer:
             for version in some:
                 change(version)
 
-    async def _detach(self, view: GraphView, hub: Version, upto: Timestamp) -> None:
-        """Delete the edges of a deleted hub that the change log does not have yet."""
+    async def _detach(
+        self, view: GraphView, hubs: list[EntityId], deleted: Timestamp, upto: Timestamp
+    ) -> None:
+        """Delete the edges of deleted hubs that the change log does not have yet."""
         generation, table = view.generation, view.edges
-        (vertex,) = generation.numbers_of([hub.id.to_bytes(ID_BYTES)])
-        for begin in range(1, end := table.end if vertex else 0, _EDGES_PER_TURN):
+        is_hub = np.zeros(view.vertices.end, np.bool_)
+        is_hub[generation.numbers_of(hubs)], is_hub[0] = True, False
+        for begin in range(1, end := table.end, _EDGES_PER_TURN):
             self.progress += 1
             await table.topology.fetch(
                 numbers := np.arange(begin, min(begin + _EDGES_PER_TURN, end))
             )
             sources, targets = (it.take(numbers) for it in (generation.source, generation.target))
-            numbers = numbers[(sources == vertex) | (targets == vertex)]
+            numbers = numbers[is_hub.take(sources) | is_hub.take(targets)]
             if len(numbers := numbers[table.exist_at(numbers, upto)]):
                 self._require_room(generation, len(numbers), size := TAIL_ROW_BYTES * len(numbers))
                 self._budget.make_room(size)
                 if table.homes is not None:
                     homes = generation.homes_of(table, numbers)
                     table.homes.tail[table.end : table.end + len(homes)] = homes
-                table.delete_all(numbers, hub.timestamp)
+                table.delete_all(numbers, deleted)
             await view.spend(SLICE_US // 4 + len(numbers) // 10)
 
     def _require_room(self, generation: Generation, rows: int, size_bytes: int) -> None:

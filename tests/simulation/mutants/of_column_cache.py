@@ -88,8 +88,8 @@ def deletes_the_edges_of_a_hub_late(patch: pytest.MonkeyPatch) -> None:
     """They end at the watermark, and not with the hub."""
     detach = Advancer._detach
 
-    async def late(self: Advancer, view: GraphView, hub: Any, upto: int) -> None:
-        await detach(self, view, hub._replace(timestamp=upto), upto)
+    async def late(self: Advancer, view: GraphView, hubs: Any, _: int, upto: int) -> None:
+        await detach(self, view, hubs, upto, upto)
 
     patch.setattr(Advancer, "_detach", late)
 
