@@ -33,7 +33,7 @@ TABLE_BYTES: Final = 3 << 20
 stalls a replica's event loop for a few milliseconds and four syncs.
 """
 
-TURNS_MAX: Final = 300
+TURNS_MAX: Final = 150
 """Time slices per file, so that a long scan for the first key still responds in time."""
 
 TABLES_MAX: Final = 3

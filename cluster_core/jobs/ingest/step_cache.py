@@ -16,12 +16,14 @@ _T = TypeVar("_T")
 class StepCache(Generic[_T]):
     """A cache whose entries expire, since they hold memory and the next step may never come."""
 
-    def __init__(self) -> None:
+    def __init__(self, lifetime_s: float = TIMEOUT_S) -> None:
+        self._lifetime_s = lifetime_s
         self._kept: dict[GroupId, tuple[_T, asyncio.TimerHandle]] = {}
 
     def keep(self, group: GroupId, what: _T) -> None:
         self.take(group)
-        self._kept[group] = what, asyncio.get_running_loop().call_later(TIMEOUT_S, self.take, group)
+        expiry = asyncio.get_running_loop().call_later(self._lifetime_s, self.take, group)
+        self._kept[group] = what, expiry
 
     def take(self, group: GroupId) -> _T | None:
         if group not in self._kept:

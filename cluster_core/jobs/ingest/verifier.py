@@ -45,6 +45,8 @@ TURN_PAIRS: Final = 6_000
 """Roughly the pairs produced per time slice. A vertex may have 100 labels and as many indexes."""
 STEP_TURNS: Final = 10
 """Time slices per step. Each step costs a request, a Raft round and a log entry."""
+VERTICES_KEPT_S: Final = 900.0
+"""The ids must last while a partition's entries are written: a minute at 100 million edges."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
 
@@ -99,7 +101,7 @@ class IngestVerifier:
         self._ingest = ingest
         self._engine = engine
         self._tables = SstBuilder(ingest, engine)
-        self._passed: StepCache[_Vertices] = StepCache()
+        self._passed: StepCache[_Vertices] = StepCache(VERTICES_KEPT_S)
         ingest.serve(_VERIFY, self._serve_step)
 
     async def walk(self, job: IngestJob, group: GroupId) -> Tally:

@@ -42,6 +42,7 @@ from cluster_core.jobs.ingest.job import Tally
 from cluster_core.jobs.ingest.key_buffer import LINGER_S, PAGES_GATHERED, KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader, pairs_of
+from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.jobs.ingest.tally import CountContext, RecordCounter, count_entries
 from cluster_core.storage import keys
 from tests.cluster_core.jobs.archive.examples import columns_of, created, vertex
@@ -269,6 +270,23 @@ def test_a_vertex_counts_as_present_only_once_it_was_scanned() -> None:
     for step in (ids[:2], ids[:0], ids[:2], ids[3:4], ids[1:4]):  # again, and too late
         passed.add(step)
     assert passed.lacks(ids).tolist() == ids[[2, 4, 5]].tolist()
+
+
+def test_scanned_vertices_outlast_the_writing_of_a_large_partition_but_not_for_ever() -> None:
+    found = []
+
+    async def keep(_: World) -> None:
+        passed = verifier.IngestVerifier(Mock(), Mock())._passed
+        passed.keep(1, Mock())
+        await asyncio.sleep(3 * partitions.TIMEOUT_S)
+        found.append(passed.take(1) is not None)
+        brief: StepCache[int] = StepCache(1.0)
+        brief.keep(1, 7)
+        await asyncio.sleep(2)
+        found.append(brief.take(1) is not None)
+
+    play(0, keep, nodes=1)
+    assert found == [True, False]
 
 
 def test_bulk_load_blocks_equal_those_of_regular_operations() -> None:
