@@ -12,13 +12,17 @@ refuses reads below its applied threshold.
   checks the threshold again when it finishes, to detect that collection overtook it.
 - A tombstone is removed together with the last version below it, or later. A crash, or a read
   between two steps, therefore never resurrects a deleted entity.
+
+A pass visits only the keys that the replica's journal names (``gc_journal.py``). It reads the whole
+partition if the journal is incomplete.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections import deque
+from collections.abc import Callable, Iterator
 from itertools import islice
 from struct import Struct
 from typing import Final
@@ -33,8 +37,10 @@ from cluster_core.common.scheduling.deadlines import Ticker, within
 from cluster_core.common.scheduling.scheduler import scheduler
 from cluster_core.common.scheduling.supervision import report_failure
 from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp
+from cluster_core.common.versioning.versions import GC_JOURNAL
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.records import is_first_version, record_version
+from cluster_core.replication import gc_journal
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.host import ReplicationHost
@@ -55,9 +61,6 @@ __all__ = [
 
 log = logging.getLogger("kotoba.mvcc_gc")
 
-VERSIONED: Final = (keys.ENTITY, keys.IN, keys.LABEL, keys.OUT, keys.PROPERTY, keys.UNIQUE)
-"""The tables whose keys end in an inverted timestamp."""
-
 _BY_TIME: Final = (keys.CHANGE, keys.ASKED)
 """The tables whose keys begin with a timestamp."""
 
@@ -68,6 +71,15 @@ history and the log entries of an idle partition.
 
 STEP_PAIRS: Final = 512
 """Pairs examined per step, which takes a millisecond or two."""
+
+SEEK_PAIRS: Final = 2
+"""A visit of a key from the journal counts as so many pairs more."""
+
+_NAMED_PER_PAIR: Final = 16
+"""Decoding so many keys of the journal counts as one pair."""
+
+VISITED_MAX: Final = 50_000
+"""The keys that a pass remembers, so that it visits an often changed one only once."""
 
 PAUSE_S: Final = 0.02
 """The pause after a full step. Without a backlog, it limits collection to a tenth of a core, or
@@ -167,7 +179,7 @@ class RetainedVersionFilter:
 
     def __call__(self, key: bytes, value: bytes) -> bool:
         table = key[2:3]
-        if table in VERSIONED:
+        if table in keys.VERSIONED:
             kept = self._filter.keeps(key, value)
             return kept and (table != keys.ENTITY or self._is_pointed_to(key, value))
         if table in _BY_TIME:
@@ -188,9 +200,15 @@ class RetainedVersionFilter:
 
 
 class GcPass:
-    """One incremental garbage collection pass over a replica, at a fixed GC threshold."""
+    """One incremental garbage collection pass over a replica, at a fixed GC threshold.
 
-    def __init__(self, engine: Engine, group: GroupId, horizon: Timestamp) -> None:
+    A full pass reads all MVCC tables, and any other the keys that are due in the journal. Both
+    note in the journal when a key that they have read will next have garbage.
+    """
+
+    def __init__(
+        self, engine: Engine, group: GroupId, horizon: Timestamp, *, is_full: bool = True
+    ) -> None:
         self.horizon = horizon
         self.collected = 0
         """The number of pairs deleted."""
@@ -198,10 +216,17 @@ class GcPass:
         """The number of pairs examined in the last step."""
         self._engine = engine
         self._group = group
-        self._tables = list(VERSIONED)
+        self._is_full = is_full
+        tables = keys.VERSIONED if is_full else ()
+        self._prefixes = deque(keys.table_prefix(group, table) for table in tables)
+        """The tables or user keys that are read next."""
+        self._unread, self._journal_end = self._expired(keys.JOURNAL)
+        self._visited: set[bytes] = set()
         self._position = b""
         self._done = b""
         self._begun = False
+        self._previous = b""
+        """The key of the last pair seen."""
         self._tombstone = b""
         """The key of the last tombstone seen."""
         self._above: tuple[bytes, frozenset[Digest]] = (b"", frozenset())
@@ -213,37 +238,60 @@ class GcPass:
         if not self._begun:
             self._begun = True
             for table in _BY_TIME:
-                self._collect_by_time(batch, table)
-        elif self._tables:
-            self._collect_table(batch, self._tables[0])
-        else:
-            batch.put(RAFT, keys.collected(self._group), _U64.pack(self.horizon))
-            self._engine.write(batch)
-            return False
+                self._collect_by_time(batch, DATA, table)
+        while self.looked_at < STEP_PAIRS:
+            if self._prefixes:
+                self._collect_prefix(batch, self._prefixes[0])
+            elif self._is_full or not self._read_journal():
+                if self.looked_at:
+                    break
+                self._collect_by_time(batch, RAFT, keys.JOURNAL)
+                batch.put(RAFT, keys.collected(self._group), _U64.pack(self.horizon))
+                self._engine.write(batch)
+                return False
         if len(batch):
             self._engine.write(batch)
         return True
 
-    def _collect_by_time(self, batch: Batch, table: bytes) -> None:
-        """Delete few keys one by one: a range tombstone makes an idle server rewrite its files."""
+    def _expired(self, table: bytes) -> tuple[bytes, bytes]:
+        """The range of a table by time that is at or below the GC threshold."""
         begin = keys.table_prefix(self._group, table)
-        end = begin + _U64.pack(self.horizon + 1)
-        expired = list(islice(self._engine.scan(DATA, begin, end), STEP_PAIRS))
+        return begin, begin + _U64.pack(self.horizon + 1)
+
+    def _collect_by_time(self, batch: Batch, family: int, table: bytes) -> None:
+        """Delete few keys one by one: a range tombstone makes an idle server rewrite its files."""
+        begin, end = self._expired(table)
+        expired = list(islice(self._engine.scan(family, begin, end), STEP_PAIRS))
         self.looked_at += len(expired)
         if len(expired) == STEP_PAIRS:
-            batch.delete_range(DATA, begin, end)
+            batch.delete_range(family, begin, end)
             return
         for key, _ in expired:
-            batch.delete(DATA, key)
+            batch.delete(family, key)
 
-    def _collect_table(self, batch: Batch, table: bytes) -> None:
-        prefix = keys.table_prefix(self._group, table)
-        retained = VersionFilter(self.horizon, self._done)
+    def _read_journal(self) -> bool:
+        """Queue the keys of the next entry that is due. Returns False if there is none."""
+        entry = self._engine.first(RAFT, self._unread, self._journal_end)
+        if entry is None:
+            return False
+        self._unread = entry[0] + _AFTER_VERSION
+        if len(self._visited) >= VISITED_MAX:
+            self._visited.clear()
+        named = gc_journal.decode_entry(entry[1])
+        self._prefixes += sorted(set(named) - self._visited)
+        self._visited.update(self._prefixes)
+        self.looked_at += SEEK_PAIRS + len(named) // _NAMED_PER_PAIR
+        return True
+
+    def _collect_prefix(self, batch: Batch, prefix: bytes) -> None:
+        """Collect under ``prefix``, to its end or to the end of the step."""
+        table, retained = prefix[2:3], VersionFilter(self.horizon, self._done)
         self._above = (b"", frozenset())
         tombstone = b""  # deleted only after the versions below it
         begin = self._position
         scan = self._engine.scan(DATA, self._position or prefix, keys.after(prefix))
         while pairs := scan.fetch():
+            self._note_future_garbage(batch, pairs)
             for key, value in pairs:
                 if tombstone and key[:-8] != tombstone[:-8]:
                     self._delete(batch, table, tombstone, b"")
@@ -266,8 +314,23 @@ class GcPass:
                 return
         if tombstone:
             self._delete(batch, table, tombstone, b"")
-        self._tables.pop(0)
-        self._position = self._done = b""
+        self._prefixes.popleft()
+        self._position = self._done = self._previous = b""
+        self.looked_at += 0 if self._is_full else SEEK_PAIRS
+
+    def _note_future_garbage(self, batch: Batch, pairs: list[tuple[bytes, bytes]]) -> None:
+        """Note each key's oldest version above the GC threshold that deletes or replaces one."""
+        oldest = _U64.pack(keys.TIMESTAMP_MAX - self.horizon)
+        previous, due = self._previous, {}
+        for key, value in pairs:
+            if not value and key[-8:] < oldest:
+                due[key[:-8]] = key
+            elif previous[-8:] < oldest and previous[:-8] == key[:-8]:
+                due[key[:-8]] = previous
+            previous = key
+        self._previous = previous
+        for key in due.values():
+            gc_journal.note_version(batch, key)
 
     def _delete(self, batch: Batch, table: bytes, key: bytes, value: bytes) -> None:
         batch.delete(DATA, key)
@@ -303,7 +366,9 @@ class MvccGarbageCollector:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
+        cluster_version: Callable[[], int],
     ) -> None:
+        self._cluster_version = cluster_version
         self._host = host
         self._closed = closed
         self._engine = engine
@@ -372,7 +437,8 @@ class MvccGarbageCollector:
         if replica.horizon <= (collected := self._collected(replica.group)):
             self._done[replica] = replica.horizon
             return
-        collection = GcPass(self._engine, replica.group, replica.horizon)
+        is_full = self._needs_full_pass(replica)
+        collection = GcPass(self._engine, replica.group, replica.horizon, is_full=is_full)
         mode = replica.mode
         while self._host.replicas.get(replica.group) is replica and replica.failed is None:
             if replica.mode is not mode or not mode.collects:
@@ -381,10 +447,22 @@ class MvccGarbageCollector:
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
                 self._note_deleted(collection.collected)
+                if is_full and self._cluster_version() >= GC_JOURNAL:
+                    self._mark_journal_complete(replica.group)
                 return
             share = min(1.0, _PAUSE_MIN + collection.looked_at / STEP_PAIRS)
             pause_s = PAUSE_S * share / self._speedup(collected, replica.horizon)
             await asyncio.sleep(max(pause_s, self._host.pacer.rest_s(began)))
+
+    def _needs_full_pass(self, replica: Replica) -> bool:
+        """Loaded data has little garbage, so its pass waits until all of it can be collected."""
+        is_complete = gc_journal.is_complete(self._engine, replica.group)
+        return not is_complete and replica.horizon >= replica.mode.begins
+
+    def _mark_journal_complete(self, group: GroupId) -> None:
+        batch = self._engine.batch()
+        batch.put(RAFT, keys.journal_marker(group), b"")
+        self._engine.write(batch)
 
     def _speedup(self, collected: Timestamp, horizon: Timestamp) -> float:
         """Grows with the backlog. A collector that keeps up is about one advance behind."""

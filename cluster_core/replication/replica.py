@@ -31,6 +31,7 @@ from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
 from cluster_core.replication.applied_catalogs import AppliedCatalogs
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import Draft, Evaluation, read_horizon
+from cluster_core.replication.gc_journal import VERSIONED_BYTES, note_applied
 from cluster_core.replication.locking.intents import IntentIndex, decode_stored_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
@@ -606,11 +607,16 @@ class Replica:
     def _put(self, batch: Batch, written: list[bytes], values: list[bytes]) -> None:
         self._record_cache.forget(self.group, written)
         batch.put_all(DATA, written, values)
+        has_versions = False
         for at, key in enumerate(written):
-            if key[2] == _RECORD:
+            if key[2] in VERSIONED_BYTES:
+                has_versions = True
+            elif key[2] == _RECORD:
                 self.records[key] = values[at]
             elif key[2] == _CHANGE and not self.intents.detaching:
                 self.scope.changes_applied += 1
+        if has_versions:
+            note_applied(batch, written, values, index=self.applied, horizon=self.horizon)
         if written[0] == self._mode_key:
             self._enter(batch, decode_mode(values[0]))
 
@@ -622,6 +628,7 @@ class Replica:
         if self.mode.name == "restoring":
             prefix = keys.group_prefix(self.group)
             batch.delete_range(GATHERED, prefix, keys.after(prefix))
+            batch.delete(RAFT, keys.journal_marker(self.group))  # SST files bypass the journal
         self.mode = mode
         self.await_applied()
 
@@ -637,6 +644,7 @@ class Replica:
         self.bytes_applied += intent.written_bytes
         self.scope.changes_applied += intent.estimated_changes
         batch.put_all(DATA, written, values)
+        note_applied(batch, written, values, index=self.applied, horizon=self.horizon)
         if intent.detach:  # its lock remains, which few of those who wait for it need
             self.intents.wake(transaction, commit)
 

@@ -484,7 +484,9 @@ class Subsystems(ABC):
     def _wire_cleanup(self) -> None:
         """Create MVCC garbage collection and the transaction sweep."""
         engine, clock, config = self.engine, self.clock, self.config
-        self._retention = MvccGarbageCollector(self.host, self.closed, engine, clock, config)
+        self._retention = MvccGarbageCollector(
+            self.host, self.closed, engine, clock, config, self.router.cluster_version
+        )
 
         def count_of(group: GroupId) -> int:
             info = self.database_catalog.of_group(group) or self.database_catalog.default

@@ -90,6 +90,9 @@ PLACEMENT: Final = b"A"
 STATE: Final = b"S"
 CATALOG: Final = b"F"
 
+VERSIONED: Final = (ENTITY, IN, LABEL, OUT, PROPERTY, UNIQUE)
+"""The tables whose keys end in an inverted timestamp."""
+
 _KINDS: Final = (b"\0", b"\1", b"\2")
 
 LOG: Final = b"L"
@@ -102,6 +105,12 @@ COLLECTED: Final = b"G"
 """Raft family: the threshold below which MVCC garbage collection has run on this server, ``group ·
 G``. Not replicated.
 """
+JOURNAL: Final = b"J"
+"""Raft family: keys that may have garbage from a time on (``replication/gc_journal.py``), ``group ·
+J · timestamp · log index · first key without its group``. Not replicated.
+"""
+JOURNAL_MARKER: Final = b"C"
+"""Raft family: present if that journal is complete, ``group · C``. Not replicated."""
 
 STAGED: Final = b"Y"
 """Raft family: a staged incoming snapshot, ``group · Y · 0`` and ``group · Y · 1 · chunk``. Not
@@ -324,6 +333,14 @@ def log_entry(group: GroupId, index: int) -> bytes:
 
 def collected(group: GroupId) -> bytes:
     return _GROUP(group) + COLLECTED
+
+
+def journal_entry(timestamp: Timestamp, index: int, first: bytes) -> bytes:
+    return first[:2] + JOURNAL + _U64(timestamp) + _U64(index) + first[2:]
+
+
+def journal_marker(group: GroupId) -> bytes:
+    return _GROUP(group) + JOURNAL_MARKER
 
 
 def log_start(group: GroupId) -> bytes:

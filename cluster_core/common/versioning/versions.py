@@ -16,6 +16,9 @@ CLAIMS: Final = 11
 CATALOG_JOURNAL: Final = 11
 """Every meta leader records changes of definitions for backups (``catalog/journal.py``)."""
 
+GC_JOURNAL: Final = 11
+"""No release that opens this server's store writes without ``replication/gc_journal.py``."""
+
 USER_UIDS: Final = 11
 """``User.uid``, which an older server would drop."""
 

@@ -101,6 +101,8 @@ async def reconcile(engine: Engine, gaps: Sequence[Gap], identity: Mapping[bytes
         has_gaps[group] = _reconcile_group(engine, group, gaps, replica, partitions)
     with_gaps = [group for group in has_gaps if has_gaps[group]]
     batch = engine.batch()
+    for group in has_gaps:  # even without gaps, the Raft family may be behind the data
+        batch.delete(RAFT, keys.journal_marker(group))
     batch.put(RAFT, SALVAGED_KEY, msgspec.msgpack.encode(with_gaps))
     engine.write(batch)
     await engine.sync()

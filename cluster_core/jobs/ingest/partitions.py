@@ -36,7 +36,6 @@ from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method, RequestT, ResponseT
 from cluster_core.replication.mode import Mode
-from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
@@ -59,7 +58,7 @@ PARCEL_BYTES: Final = 512 << 10
 BYTES_UNDER_WAY_MAX: Final = 24 << 20
 """The limit per peer. It is below the capacity of the queue to a peer."""
 
-_GRAPH: Final = (*VERSIONED, keys.VERSION)
+_GRAPH: Final = (*keys.VERSIONED, keys.VERSION)
 _REQUESTS: Final = (keys.DEDUPE, keys.ANSWER)
 _CONTESTED: Final = b"".join((keys.UNIQUE, *_REQUESTS))
 """Tables in which one key may arrive with different values."""

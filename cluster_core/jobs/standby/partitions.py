@@ -39,7 +39,6 @@ from cluster_core.jobs.standby.windows import Load, Loads, Version, Window, deri
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import EMPTY, Codec, Method
 from cluster_core.replication.mode import Mode
-from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
@@ -58,7 +57,7 @@ _UNDO: Final = b"undo"
 _REPLACED: Final = keys.VERSION + keys.DEDUPE + keys.ANSWER + keys.UNIQUE
 """Tables in which a window may overwrite an existing key."""
 _SENT: Final = _REPLACED + keys.IN + keys.OUT + keys.ASKED
-_EMPTIED: Final = (*VERSIONED, keys.VERSION, keys.CHANGE, keys.DEDUPE, keys.ANSWER, keys.ASKED)
+_EMPTIED: Final = (*keys.VERSIONED, keys.VERSION, keys.CHANGE, keys.DEDUPE, keys.ANSWER, keys.ASKED)
 
 _Undo = dict[bytes, bytes | None]
 """The previous value of each key."""

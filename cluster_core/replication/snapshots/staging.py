@@ -131,8 +131,8 @@ class Staging:
         batch = self._engine.batch()
         if not keeps_log:
             log.replace(batch, self.manifest.offer.index, self.manifest.offer.last_term)
-        batch.delete(RAFT, keys.collected(self.group))  # these two describe the old state
-        batch.delete(RAFT, keys.distrusted(self.group))
+        for of_old_state in (keys.collected, keys.journal_marker, keys.distrusted):
+            batch.delete(RAFT, of_old_state(self.group))
         self._clear(batch)
         self._write(batch)
         await self._synced()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from random import Random
 from unittest.mock import Mock
 
 import pytest
@@ -12,7 +13,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.graph.model.records import VERTEX, is_first_version, next_record, record_version
-from cluster_core.replication import mvcc_gc
+from cluster_core.replication import gc_journal, mvcc_gc
 from cluster_core.replication.mvcc_gc import GcPass, VersionFilter, kept_pairs
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.memory import MemoryBatch, MemoryEngine
@@ -98,6 +99,72 @@ def test_gc_never_changes_reads_at_or_above_the_threshold(
     assert everything(engine) == comparable
     assert engine.get(RAFT, keys.collected(GROUP)) == horizon.to_bytes(8, "big")
     assert engine.get(DATA, keys.entity(GROUP + 1, digest(1)) + b"\0" * 8) == b"of another group"
+
+
+def random_writes(random: Random, timestamp: Timestamp) -> dict[bytes, bytes]:
+    """Versions of a few entities, and of entries that change without their entity."""
+    writes = {}
+    for number in random.sample(range(1, 7), random.randrange(3)):
+        vertex, version = digest(number), version_of(number, timestamp)
+        record = random.choice([b"", *[next_record(VERTEX, vertex, version, 0, b"block")] * 2])
+        writes[keys.versioned(keys.entity(GROUP, vertex), timestamp)] = record
+        if record:
+            writes[keys.version(GROUP, version)] = id_of(vertex)
+    for number in random.sample(range(1, 7), random.randrange(3)):
+        edge = keys.in_edge(GROUP, digest(7), "KNOWS", digest(8), digest(number))
+        entry = random.choice([edge, keys.unique(GROUP, bytes(4) + digest(number))])
+        writes[keys.versioned(entry, timestamp)] = random.choice([b"", b"\1"])
+    return writes
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_passes_by_the_journal_leave_what_full_passes_leave(seed: int, monkeypatch) -> None:
+    """The journal begins late, writes come in any order, and passes may be cut short."""
+    random, prefix = Random(seed), keys.group_prefix(GROUP)
+    monkeypatch.setattr(mvcc_gc, "STEP_PAIRS", random.choice([1, 5, 512]))
+    monkeypatch.setattr(mvcc_gc, "VISITED_MAX", random.choice([1, 100]))
+    engine, model, unused = MemoryEngine(), MemoryEngine(), list(range(1, 100))
+    begins = random.choice([0, 10, 30])
+    for horizon in range(0, 100, 5):
+        while due := [one for one in unused if one <= horizon + 20]:
+            unused.remove(timestamp := random.choice(due))
+            writes = random_writes(random, timestamp)
+            for store in (model, engine):
+                batch = store.batch()
+                batch.put_all(DATA, list(writes), list(writes.values()))
+                if horizon > begins:
+                    pairs = list(writes), list(writes.values())
+                    gc_journal.note_applied(batch, *pairs, index=timestamp, horizon=horizon - 5)
+                store.write(batch)
+        if horizon < begins:
+            continue
+        is_full = horizon == begins
+        interrupted = GcPass(engine, GROUP, horizon, is_full=is_full)
+        all(interrupted.step() for _ in range(random.randrange(4)))
+        for collection in (
+            GcPass(engine, GROUP, horizon, is_full=is_full),
+            GcPass(model, GROUP, horizon),
+        ):
+            while collection.step():
+                pass
+        left, expected = (list(it.scan(DATA, prefix, keys.after(prefix))) for it in (engine, model))
+        assert left == expected
+        assert engine.first(RAFT, *interrupted._expired(keys.JOURNAL)) is None
+
+
+def test_a_pass_visits_an_often_changed_key_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    engine, key = MemoryEngine(), keys.unique(GROUP, bytes(36))
+    batch = engine.batch()
+    for timestamp in range(1, 2_000):
+        batch.put(DATA, version := keys.versioned(key, timestamp), b"owner")
+        gc_journal.note_applied(batch, [version], [b"owner"], index=timestamp, horizon=0)
+    engine.write(batch)
+    monkeypatch.setattr(engine, "scan", scan := Mock(wraps=engine.scan))
+    collection = GcPass(engine, GROUP, 2_000, is_full=False)
+    while collection.step():
+        pass
+    assert sum(call.args[1] == key for call in scan.call_args_list) == 1
+    assert list(mvcc.versions(engine, key)) == [(1_999, b"owner")]
 
 
 def test_gc_keeps_the_newest_version_below_the_threshold_and_all_above() -> None:
@@ -205,7 +272,9 @@ def test_only_a_long_change_log_gets_a_range_tombstone(monkeypatch, changes, tom
 
 
 def test_collection_speeds_up_with_its_backlog() -> None:
-    collector = mvcc_gc.MvccGarbageCollector(Mock(), Mock(), Mock(), Mock(), ClusterConfig())
+    collector = mvcc_gc.MvccGarbageCollector(
+        Mock(), Mock(), Mock(), Mock(), ClusterConfig(), Mock()
+    )
     advance = collector._retention // mvcc_gc.ADVANCES
     speedups = [collector._speedup(1, 1 + behind * advance) for behind in (1, 2, 3, 100)]
     assert speedups == [1, 4, 9, mvcc_gc.SPEEDUP_MAX]

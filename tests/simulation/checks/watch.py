@@ -22,6 +22,7 @@ from tests.simulation.checks.invariants.constraint_satisfaction import Constrain
 from tests.simulation.checks.invariants.database_life_cycle import DatabaseLifeCycle
 from tests.simulation.checks.invariants.election_safety import ElectionSafety
 from tests.simulation.checks.invariants.index_consistency import IndexConsistency
+from tests.simulation.checks.invariants.journal_completeness import JournalCompleteness
 from tests.simulation.checks.invariants.leader_append_only import LeaderAppendOnly
 from tests.simulation.checks.invariants.leader_completeness import LeaderCompleteness
 from tests.simulation.checks.invariants.log_matching import LogMatching
@@ -194,6 +195,7 @@ class Watch:
         replicas = self._views()
         self.life_cycle.at_rest(replicas)
         SettledPlacement().check(replicas)
+        JournalCompleteness().check(replicas)
         databases = self._by_database(replicas)
         for database in self._others:
             ReplicaEquality().check(databases[database])

@@ -235,8 +235,8 @@ def collects_above_the_gc_threshold(patch: pytest.MonkeyPatch) -> None:
     """Each replica collects versions above the GC threshold in its log."""
     collection = mvcc_gc.GcPass
 
-    def greedy(engine: Any, group: GroupId, horizon: Timestamp) -> Any:
-        return collection(engine, group, horizon + (60_000 << 16))
+    def greedy(engine: Any, group: GroupId, horizon: Timestamp, **options: bool) -> Any:
+        return collection(engine, group, horizon + (60_000 << 16), **options)
 
     patch.setattr(mvcc_gc, "GcPass", greedy)
 

@@ -26,7 +26,6 @@ from cluster_core.jobs.disaster_recovery import (
     plan,
     rewrite,
 )
-from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import MemoryEngine, keys
 from cluster_core.txn.resolution import IntentResolver
@@ -296,7 +295,7 @@ def _applied(node: SimNode, groups: Collection[GroupId]) -> Pairs:
     found = {
         group: {
             key: value
-            for table in VERSIONED
+            for table in keys.VERSIONED
             for key, value in engine.scan(
                 DATA, keys.table_prefix(group, table), keys.after(keys.table_prefix(group, table))
             )

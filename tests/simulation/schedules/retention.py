@@ -21,7 +21,9 @@ async def write_past_the_retention(world: World) -> None:
     watch, history = Watch(world), History()
     views = Views(world)
     vertex, *unchanged = (await at_home(world)).values()
-    assert await are_there(world.nodes[0], *unchanged)  # this caches their only versions
+    for one in unchanged:  # collection visits only what has changed
+        await update(world.nodes[0], one, n=1)
+    assert await are_there(world.nodes[0], *unchanged)  # this caches their last versions
     until = world.loop.time() + 1.5 * world.config.replication.history_retention_ms / 1000
     while (now := world.loop.time()) < until:
         history.acknowledged.append((Update(now), await update(world.nodes[0], vertex, n=now)))

@@ -1,0 +1,79 @@
+"""Mutants of the GC journal."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.common.ports import RAFT, Batch
+from cluster_core.replication import gc_journal
+from cluster_core.replication import replica as replica_module
+from cluster_core.replication.mode import Mode
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.snapshots.staging import Staging
+from cluster_core.storage import keys
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules import garbage
+
+__all__ = ["MUTANTS"]
+
+
+def journals_only_entities(patch: pytest.MonkeyPatch) -> None:
+    """The journal names what the CHANGE table names."""
+
+    def entities(batch: Batch, written: list[bytes], values: list[bytes], **at: int) -> None:
+        pairs = {
+            key: value for key, value in zip(written, values, strict=True) if keys.is_entity(key)
+        }
+        gc_journal.note_applied(batch, list(pairs), list(pairs.values()), **at)
+
+    patch.setattr(replica_module, "note_applied", entities)
+
+
+def forgets_future_garbage(patch: pytest.MonkeyPatch) -> None:
+    """A full pass ignores the versions above its GC threshold."""
+    patch.setattr(gc_journal, "note_version", lambda *_: None)
+
+
+def trusts_journal_after_a_snapshot(patch: pytest.MonkeyPatch) -> None:
+    """The journal of the replaced state stays marked as complete."""
+    clear = Staging._clear
+
+    def marking(self: Staging, batch: Batch) -> None:
+        clear(self, batch)
+        batch.put(RAFT, keys.journal_marker(self.group), b"")
+
+    patch.setattr(Staging, "_clear", marking)
+
+
+def trusts_journal_after_a_load(patch: pytest.MonkeyPatch) -> None:
+    """The journal stays marked as complete, although SST files have bypassed it."""
+    enter = Replica._enter
+
+    def marking(self: Replica, batch: Batch, mode: Mode) -> None:
+        enter(self, batch, mode)
+        batch.put(RAFT, keys.journal_marker(self.group), b"")
+
+    patch.setattr(Replica, "_enter", marking)
+
+
+MUTANTS = [
+    Mutant(
+        broken=broken,
+        area="Garbage collection",
+        rule=rule,
+        scenario=Everywhere(schedule, garbage.CONFIG),
+        checker="journal completeness",
+        within=3,
+        quick=False,
+    )
+    for broken, rule, schedule in (
+        (journals_only_entities, "the journal names keys of every table", garbage.garbage_by_log),
+        (forgets_future_garbage, "a full pass completes the journal", garbage.garbage_by_snapshot),
+        (
+            trusts_journal_after_a_snapshot,
+            "a full pass follows a snapshot",
+            garbage.garbage_by_snapshot,
+        ),
+        (trusts_journal_after_a_load, "a full pass follows a load", garbage.garbage_by_load),
+    )
+]
