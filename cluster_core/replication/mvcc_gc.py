@@ -42,11 +42,11 @@ from cluster_core.errors import KotobaError
 from cluster_core.graph.model.records import is_first_version, record_version
 from cluster_core.replication import gc_journal
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
-from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation, read_horizon
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.waiters import ignore_outcome
-from cluster_core.storage import keys
+from cluster_core.storage import keys, mvcc
 
 __all__ = [
     "GcPass",
@@ -167,7 +167,7 @@ def kept_pairs(engine: Engine, group: GroupId, horizon: Timestamp) -> Iterator[t
 class RetainedVersionFilter:
     """Decides which pairs of a group are retained at ``horizon``. Pairs must come in key order.
 
-    It also works on an older scan, provided that nothing above ``horizon`` has been collected.
+    It also works on an older scan, even if the GC threshold has moved since.
     Version pointers are excluded, but so is any version that lacks its pointer.
     """
 
@@ -196,7 +196,14 @@ class RetainedVersionFilter:
             return True
         entity = keys.entity_id(key)
         pointer = keys.version(self._group, record_version(entity, record))
-        return self._engine.get(DATA, pointer) == entity
+        return self._engine.get(DATA, pointer) == entity or self._has_expired(key)
+
+    def _has_expired(self, key: bytes) -> bool:
+        """True if the version is garbage by now, so that its pointer may have been collected."""
+        user_key, written = keys.split_version(key)
+        horizon = read_horizon(self._engine, self._group)
+        visible = mvcc.read_at(self._engine, user_key, horizon)
+        return written <= horizon and (visible is None or visible[0] != written)
 
 
 class GcPass:
@@ -432,7 +439,7 @@ class MvccGarbageCollector:
 
     async def _collect(self, replica: Replica) -> None:
         """Collect everything below the currently applied GC threshold."""
-        if replica.comparing or self._done.get(replica) == replica.horizon:
+        if self._done.get(replica) == replica.horizon:
             return
         if replica.horizon <= (collected := self._collected(replica.group)):
             self._done[replica] = replica.horizon

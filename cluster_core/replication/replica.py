@@ -182,7 +182,7 @@ class Replica:
         self.checkpoint = 0
         """The index of the checkpoint entry that ends this flush's batch, or 0."""
         self.comparing = False
-        """True while a consistency check reads this replica. Garbage collection waits for it."""
+        """True while a consistency check reads this replica."""
         self.shunned: frozenset[NodeId] = frozenset()
         """The servers whose replica of this group has diverged and may not lead."""
         self._role_waiters: Waiters[None] = Waiters()

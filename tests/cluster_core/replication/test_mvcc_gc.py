@@ -14,7 +14,13 @@ from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.graph.model.records import VERTEX, is_first_version, next_record, record_version
 from cluster_core.replication import gc_journal, mvcc_gc
-from cluster_core.replication.mvcc_gc import GcPass, VersionFilter, kept_pairs
+from cluster_core.replication.evaluation import HISTORY
+from cluster_core.replication.mvcc_gc import (
+    GcPass,
+    RetainedVersionFilter,
+    VersionFilter,
+    kept_pairs,
+)
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.memory import MemoryBatch, MemoryEngine
 
@@ -231,6 +237,26 @@ def test_a_replica_that_lacks_a_version_pointer_diverges() -> None:
     batch.delete(DATA, keys.version(GROUP, version_of(2, 4)))
     other.write(batch)
     assert list(kept_pairs(engine, GROUP, 1)) != list(kept_pairs(other, GROUP, 1))
+
+
+@pytest.mark.parametrize("later_horizon", [3, 5, 7, 9])
+def test_a_checkpoint_has_the_same_pairs_beside_a_later_collection(later_horizon: int) -> None:
+    engine = engine_with({(1, 2): True, (1, 4): True, (1, 8): True, (2, 3): True, (2, 6): False})
+    expected, prefix = list(kept_pairs(engine, GROUP, 2)), keys.group_prefix(GROUP)
+    checkpoint = list(engine.scan(DATA, prefix, keys.after(prefix)))
+    batch = engine.batch()
+    batch.put(DATA, keys.state(GROUP, HISTORY), later_horizon.to_bytes(8, "big"))
+    engine.write(batch)
+    collection = GcPass(engine, GROUP, later_horizon)
+    while collection.step():
+        pass
+    keeps = RetainedVersionFilter(engine, GROUP, 2)
+    assert [pair for pair in checkpoint if keeps(*pair)] == expected
+    batch = engine.batch()
+    batch.delete(DATA, keys.version(GROUP, version_of(1, 8)))
+    engine.write(batch)
+    keeps = RetainedVersionFilter(engine, GROUP, 2)
+    assert len([pair for pair in checkpoint if keeps(*pair)]) == len(expected) - 1
 
 
 def test_the_gc_filter_keeps_a_tombstone_above_the_threshold() -> None:

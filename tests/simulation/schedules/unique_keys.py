@@ -178,7 +178,7 @@ async def drop_what_some_have_collected(world: World) -> None:
     group = group_of(first.partition)
     leader, _ = leading(world, group)
     slow = next(one for one in world.nodes if one is not leader)
-    replica_of(slow, group).comparing = True  # reading a checkpoint suspends GC
+    collections = HeldUp(slow.cluster.node._retention, "_collect")
     passing = [BatchOperation(DeleteNode(first.digest)), BatchOperation(person())]
     await node.ask(lambda cluster: cluster.execute_transaction(passing))
 
@@ -191,7 +191,7 @@ async def drop_what_some_have_collected(world: World) -> None:
     await world.until(
         lambda: not node.cluster.node.default.indexes.known(), READY_S, "the index gone"
     )
-    replica_of(slow, group).comparing = False
+    collections.release()
     await at_rest(world, watch, history)
 
 
